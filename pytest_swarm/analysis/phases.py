@@ -136,18 +136,19 @@ def of_kind(operations: Iterable[Operation], *kinds: OperationKind) -> list[Oper
     return [operation for operation in operations if operation.kind in kinds]
 
 
+def latest_operation(moment: float, operations: Iterable[Operation]) -> Operation | None:
+    """Return the latest operation in progress at that moment, or else the latest before it. A fault is none."""
+    begun = [operation for operation in operations if not operation.is_fault and operation.started <= moment]
+    active = [operation for operation in begun if moment <= operation.finished]
+    return max(active or begun, key=lambda operation: operation.started, default=None)
+
+
 def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
     """Return a phrase such as "after the migration"."""
-    begun = [operation for operation in operations if not operation.is_fault and operation.started <= moment]
-    if not begun:
+    last = latest_operation(moment, operations)
+    if last is None:
         return "under load"
-    active = [operation for operation in begun if moment <= operation.finished]
-    last = max(active or begun, key=lambda operation: operation.started)
-    return describe_period(last.name, is_over=not active)
-
-
-def describe_period(name: str, *, is_over: bool) -> str:
-    return f"{'after' if is_over else 'during'} the {name}"
+    return f"{'during' if moment <= last.finished else 'after'} the {last.name}"
 
 
 @dataclasses.dataclass(frozen=True)

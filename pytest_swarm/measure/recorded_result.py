@@ -9,6 +9,7 @@ from typing import TypeVar
 from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.skew import SkewAudit
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.budget import Budget, Verdict
@@ -61,8 +62,19 @@ class RecordedResult(Struct, kw_only=True):
     """The requests that a broken update policy has lost, by service."""
 
     def __post_init__(self) -> None:
-        skew, sweeps = self.audits.skew, self.audits.sweeps
-        self.audits = structs.replace(self.audits, skew=_with_causes(skew), sweeps=_with_causes(sweeps))
+        skew = _with_causes(self.audits.skew)
+        sweeps = _with_causes(self.audits.sweeps)
+        services = self.audits.services and _with_rollbacks(self.audits.services)
+        self.audits = structs.replace(self.audits, skew=skew, sweeps=sweeps, services=services)
+
+
+def _with_rollbacks(audit: ServicesAudit) -> ServicesAudit:
+    """A recording from before `is_of_rollback` has only the phrase."""
+    failures = (
+        structs.replace(each, is_of_rollback=True) if each.when.endswith(("the rollback", "failed rollback")) else each
+        for each in audit.failures
+    )
+    return structs.replace(audit, failures=tuple(failures))
 
 
 def _with_causes(audit: _WithProblems | None) -> _WithProblems | None:

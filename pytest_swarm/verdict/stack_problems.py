@@ -14,8 +14,8 @@ from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.log_errors import relevant_line
-from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
-from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Consequence, Draft, Harm, LoggedLine, ProblemKind, Rank
@@ -27,12 +27,6 @@ from pytest_swarm.verdict.sections import ReportSection
 from pytest_swarm.verdict.wording import Versions, listed, sentence
 
 MIGRATION_FIX = "Make the migration succeed on the data that the old version has written."
-_IN_A_ROLLBACK = {
-    describe_period(operation_name(OperationKind.ROLLBACK, None, has_failed=has_failed), is_over=is_over)
-    for has_failed in (False, True)
-    for is_over in (False, True)
-}
-"""The values of `when` that a rollback gives a failure, which records no other time."""
 
 
 class StackProblem(ProblemKind):
@@ -153,7 +147,7 @@ def _of_crash(failure: ServiceFailure, run: Measured) -> Harm:
     harm.add("service", exited.text)
     if failure.line:
         harm.logged.append(LoggedLine(failure.line, age, failure.service))
-    harm.steps = {Step.ROLLBACK if failure.when in _IN_A_ROLLBACK and age != "new" else Step.ROLLOUT}
+    harm.steps = {Step.ROLLBACK if failure.is_of_rollback and age != "new" else Step.ROLLOUT}
     return harm
 
 

@@ -39,6 +39,7 @@ class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     starvation: Annotated[str, Meta(description="The machine's load, if that may have timed the healthcheck out.")] = ""
     while_down: Annotated[tuple[str, ...], Meta(description="The services that then were moving, or had no node.")] = ()
     lack_of_memory: Annotated[str, Meta(description="What shows that the kernel killed a task for that.")] = ""
+    is_of_rollback: Annotated[bool, Meta(description="Whether the first one failed in or after a rollback.")] = False
 
     @property
     def error(self) -> str:

@@ -116,6 +116,8 @@ class TestFailure(_SkewPart, frozen=True, kw_only=True):
     combination: Combination
     message: str
     requests: Annotated[tuple[str, ...], Meta(description="The last ones before it, each with its version.")] = ()
+    route: Annotated[str, Meta(description="That of the last request, if it has failed.")] = ""
+    status: Annotated[int, Meta(description="That request's status; 0 without a response.")] = 0
 
 
 class LoggedError(_SkewPart, frozen=True, kw_only=True):

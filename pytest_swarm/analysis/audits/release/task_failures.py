@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from pytest_swarm.analysis.audits.release.services import How, ServiceFailure
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.operation_kinds import OperationKind
-from pytest_swarm.analysis.phases import Operation, describe_moment, of_kind
+from pytest_swarm.analysis.phases import Operation, describe_moment, latest_operation, of_kind
 from swarm_loadgen.ids import without_ids
 
 _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
@@ -82,7 +82,7 @@ def judge_failures(
             started[task.service, task.version, sum(moment <= task.time for moment in rollbacks)].append(task)
     groups = [group for group in started.values() if len(group) >= _MIN_REJECTIONS or group[0].how != "rejected"]
     return (
-        tuple(_failure(group, describe_moment(group[0].time, operations)) for group in groups),
+        tuple(_failure_since_change(group, operations) for group in groups),
         tuple(_failure(group, "before the change") for group in continued.values()),
     )
 
@@ -93,13 +93,20 @@ def _follows_fault(task: FailedTask, faults: Sequence[Operation]) -> bool:
     return any(fault.started <= task.time <= fault.finished + seconds for fault in faults)
 
 
-def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
+def _failure_since_change(tasks: Sequence[FailedTask], operations: Sequence[Operation]) -> ServiceFailure:
+    last = latest_operation(tasks[0].time, operations)
+    is_of_rollback = last is not None and last.kind is OperationKind.ROLLBACK
+    return _failure(tasks, describe_moment(tasks[0].time, operations), is_of_rollback=is_of_rollback)
+
+
+def _failure(tasks: Sequence[FailedTask], when: str, *, is_of_rollback: bool = False) -> ServiceFailure:
     first = next((failed for failed in tasks if failed.line), tasks[0])
     return ServiceFailure(
         service=first.service,
         version=first.version,
         how=first.how,
         when=when,
+        is_of_rollback=is_of_rollback,
         tasks=len(tasks),
         status=first.status,
         line=first.line or "",

@@ -152,7 +152,9 @@ def _problem(
 def _test_failure(cell: Cell) -> TestFailure:
     example = cell.example
     combination = Combination.of(cell.state)
-    return TestFailure(name=cell.subject.name, combination=combination, message=example.text, requests=example.requests)
+    test = TestFailure(name=cell.subject.name, combination=combination, message=example.text, requests=example.requests)
+    has_failed_request = example.is_denied or not 0 < example.status < 400
+    return replace(test, route=example.route, status=example.status) if has_failed_request else test
 
 
 def _route_failure(cell: Cell, replay: ReplayAudit) -> RouteFailure:

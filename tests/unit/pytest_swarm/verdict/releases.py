@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Sequence
+from typing import Any
 
 from msgspec import structs
 
@@ -86,9 +87,9 @@ def logged(run: Result, line: str, version: str = "shop:1") -> Result:
     return dataclasses.replace(run, audits=revised(run.audits.merged(Audits(services=services))))
 
 
-def crash(service: str, version: str, when: str, line: str) -> ServicesAudit:
+def crash(service: str, version: str, when: str, line: str, **details: Any) -> ServicesAudit:
     failure = ServiceFailure(
-        service=service, version=version, how="crashed", when=when, tasks=2, status="exit code 1", line=line
+        service=service, version=version, how="crashed", when=when, tasks=2, status="exit code 1", line=line, **details
     )
     return ServicesAudit(watched=("web", "worker"), failures=(failure,))
 

@@ -128,3 +128,17 @@ def test_a_more_precise_claim_keeps_the_code_and_the_traits_of_its_harm():
 
     assert draft.kind is SkewCause.CACHED_SCHEMA
     assert (draft.code, draft.traits) == (Cause.OWN_FAILURE.code, Cause.OWN_FAILURE.traits)
+
+
+@pytest.mark.parametrize(
+    ("when", "expected"),
+    [("during the failed rollback", True), ("after the rollback", True), ("after the update", False)],
+)
+def test_an_old_recording_says_in_words_that_a_crash_belongs_to_the_rollback(when, expected):
+    run = releases.release(Audits(services=releases.crash("web", "shop:1", when, "KeyError")))
+    saved = msgspec.json.decode(msgspec.json.encode(recorded(run)))
+    del saved["audits"]["services"]["failures"][0]["is_of_rollback"]
+
+    read = msgspec.json.decode(msgspec.json.encode(saved), type=RecordedResult)
+
+    assert read.audits.services.failures[0].is_of_rollback is expected

@@ -116,7 +116,7 @@ def test_a_failed_rollback_is_the_effect_of_an_old_version_that_cannot_start() -
     restart = problem("restart", combinations=(Combination.OLD_RESTARTED,))
     audits = Audits(
         **checked(restart, restart_failure=unknown),
-        services=crash("web", "shop:1", "during the failed rollback", unknown),
+        services=crash("web", "shop:1", "during the failed rollback", unknown, is_of_rollback=True),
     )
     steps = MIGRATION, UPDATE, dataclasses.replace(ROLLBACK, name="failed rollback", has_failed=True)
     run = release(audits, (Cause.ONE_REPLICA, range(260, 350)), operations=steps, failure="the update ended as paused")

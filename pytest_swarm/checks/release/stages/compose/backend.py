@@ -22,7 +22,7 @@ from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.operation_kinds import OperationKind
-from pytest_swarm.analysis.phases import Operation, describe_period
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.release.stages.backend import Copy
 from pytest_swarm.checks.release.stages.compose.arrivals import RequestArrivals
 from pytest_swarm.checks.release.stages.compose.containers import Task, Template
@@ -79,7 +79,7 @@ class ComposeBackend:
         self._due: Mapping[str, Template | None] = {}
         self._failures: dict[Task, ServiceFailure] = {}
         self._failed_before: dict[Task, int] = {}
-        self._when = describe_period(OperationKind.MIGRATION, is_over=True)
+        self._last_step = OperationKind.MIGRATION
         self._runs: list[MigrationRun] = []
         self._skipped = list(release.skipped)
         self._schemas = Schemas(self._running_containers, stack.project.confidential)
@@ -105,7 +105,7 @@ class ComposeBackend:
             tasks = [stack.live[service] for service in path]
             version = self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
         except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
-            raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
+            raise OperationFailed(f"{name} does not start after the {self._last_step}: {error}") from None
         self._arrivals = RequestArrivals(stack, tasks)
         return version
 
@@ -184,7 +184,7 @@ class ComposeBackend:
         live = self._stack.live
         current = {name for name in live if live[name].template.is_new}
         self._due = {name: self._stack.project.new[name] for name in self._release.lasting if name not in current}
-        self._when = describe_period(OperationKind.UPDATE, is_over=True)
+        self._last_step = OperationKind.UPDATE
         started = [template for template in self._due.values() if template and not self._stack.is_idle(template)]
         # Start these services now, because later combinations might not.
         if any(self._stack.health.of(task) is False or task.service not in live for task in started):
@@ -193,7 +193,7 @@ class ComposeBackend:
     def rollback(self) -> None:
         self._note_failures()
         self._due = {name: self._stack.project.old.get(name) for name in self._release.lasting}
-        self._when = describe_period(OperationKind.ROLLBACK, is_over=True)
+        self._last_step = OperationKind.ROLLBACK
 
     def restart_old(self) -> Restart:
         """Start the old version again after the migration, as a crash or a rollback would. Raises OperationFailed."""
@@ -375,7 +375,8 @@ class ComposeBackend:
                     service=name,
                     version=task.template.image,
                     how="crashed",
-                    when=self._when,
+                    when=f"after the {self._last_step}",
+                    is_of_rollback=self._last_step is OperationKind.ROLLBACK,
                     tasks=count,
                     status=line,
                     line=line,

@@ -28,9 +28,6 @@ from pytest_swarm.analysis.audits.release.statements import StatementsAudit
 from pytest_swarm.analysis.log_errors import without_message
 from swarm_loadgen.ids import is_id, path_without_ids
 
-_FAILED_REQUEST = re.compile(
-    r"(?:old|new) (?P<route>.+) (?:(?P<error>[45]\d\d)|(?P<moved>3\d\d) to the login|no response)"
-)
 _WEEKDAY_OR_MONTH = re.compile(r"Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec")
 _STABLE_LENGTH = 100
 """How much of a truncated line is compared. Where the line was cut depends on the length of its ids."""
@@ -156,12 +153,9 @@ def _route(failure: RouteFailure) -> str:
 
 def _fails_through(test: TestFailure, route: RouteFailure, known: set[str]) -> bool:
     """Whether the test's last request, its first unusual one, is this route's failure. Its path has random words."""
-    if test.combination is not route.combination or not test.requests:
+    if test.combination is not route.combination or not test.route or test.status != route.status:
         return False
-    last = _FAILED_REQUEST.fullmatch(test.requests[-1])
-    if last is None or int(last["error"] or last["moved"] or 0) != route.status:
-        return False
-    return last["route"] == _route(route) if last["route"] in known else fits(_route(route), last["route"])
+    return test.route == _route(route) if test.route in known else fits(_route(route), test.route)
 
 
 def _is_logged_for(error: LoggedError, route: RouteFailure, errors: Sequence[LoggedError]) -> bool:

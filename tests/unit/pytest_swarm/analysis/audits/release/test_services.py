@@ -43,6 +43,7 @@ def test_failures_are_grouped_by_version_and_by_the_rollback() -> None:
     ]
     assert evidence(old, "log") + evidence(new, "log") == ["old worker: KeyError: 1", "new worker: OSError: full"]
     assert figures(Audits(services=audit)) == {"services_failed": 1}
+    assert [failure.is_of_rollback for failure in failures] == [False, False, True]
 
 
 @pytest.mark.parametrize(

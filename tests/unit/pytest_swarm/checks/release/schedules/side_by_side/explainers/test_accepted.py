@@ -20,11 +20,11 @@ from tests.unit.pytest_swarm.verdict.releases import MISSING, checked, problem, 
 OLD = Combination.OLD
 FLAGS = _parser().parse_args(["skew"]).dialect
 NOTES = KnownProblem("migration", AcceptedSubject.ROUTE, "GET /notes/* 500", "unused")
-THROUGH = ("test_read", "old GET /notes/* 500")
+THROUGH = ("test_read", {"route": "GET /notes/*", "status": 500})
 
 
 def failing(*routes, tests=(THROUGH,), errors=(), code="migration"):
-    failures = tuple(TestFailure(name=name, combination=OLD, message="", requests=(last,)) for name, last in tests)
+    failures = tuple(TestFailure(name=name, combination=OLD, message="", **last) for name, last in tests)
     logged = tuple(LoggedError(service=name, version=age, line=line, combinations=(OLD,)) for name, age, line in errors)
     found = problem(code, "GET /notes/*", *routes, line=MISSING)
     audits = Audits(**checked(replace(found, tests=failures, errors=found.errors + logged)))
@@ -59,7 +59,9 @@ def test_a_route_covers_its_tests_and_errors(tmp_path):
     [
         (failing("GET /notes/new"), "GET /notes/new 500"),
         (failing(code="new-data"), NOTES.name),
-        (failing(tests=[THROUGH, ('test["\\é😀"]', "old GET /notes/* 200")]), 'test["\\é😀"]'),
+        (failing(tests=[THROUGH, ('test["\\é😀"]', {})]), 'test["\\é😀"]'),
+        (failing(tests=[THROUGH, ("test_other", {"route": "GET /notes/*", "status": 404})]), "test_other"),
+        (failing(tests=[THROUGH, ("test_other", {"route": "GET /users", "status": 500})]), "test_other"),
         (failing(errors=[("web", "old", "KeyError: line2 of order 17")]), "web: KeyError: line2 of order *"),
         (failing(errors=[("worker", "old", MISSING)]), f"worker: {MISSING}"),
     ],
