@@ -76,6 +76,18 @@ def listed(words: Iterable[str], most: int = _LISTED) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
+def by_symptom(failures: Iterable[tuple[str, str]]) -> list[str]:
+    """Return a line such as "a returns 500, as do b and c" for each symptom. A failure is a name and a symptom."""
+    names: dict[str, dict[str, None]] = {}
+    for name, symptom in failures:
+        names.setdefault(symptom, {})[name] = None
+    lines = []
+    for symptom, (first, *others) in names.items():
+        verb = "does" if len(others) == 1 else "do"
+        lines.append(f"{first} {symptom}, as {verb} {listed(others)}" if others else f"{first} {symptom}")
+    return lines
+
+
 def capitalized(text: str) -> str:
     return text[:1].upper() + text[1:]
 

@@ -28,7 +28,7 @@ class FirstProblem:
         if not (skew and replay and skew.problems):
             return False
         harms = skew_harms(audits, Versions((replay.old,), (replay.new,)))
-        if self.budget.allows(*total(count for harm in harms for count in harm.counts)):
+        if not self.budget.broken_by(*total(count for harm in harms for count in harm.counts)):
             return False
         if not self.is_printed:
             first = skew.problems[0]

@@ -10,12 +10,11 @@ import hashlib
 import json
 import re
 import secrets
-import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.runtime.host.folders import cache_directory, least_recently_used
 
 if TYPE_CHECKING:
     import docker
@@ -63,17 +62,9 @@ def keep_as(tag: str, draft: str, host: docker.DockerClient) -> None:
         host.images.get(tag)
     except NotFound:
         host.images.get(draft).tag(*tag.split(":"))
-    _remove_unused(host)
-
-
-def _remove_unused(host: docker.DockerClient) -> None:
-    last_used = {}
-    for record in _records().glob(f"{PREFIX}*"):
-        with contextlib.suppress(FileNotFoundError):
-            last_used[record] = record.stat().st_mtime
-    for record in sorted(last_used, key=last_used.__getitem__)[:-TAGS_KEPT]:
-        if last_used[record] < time.time() - RESERVED_SECONDS:
-            _remove(host, record)
+    records = _records().glob(f"{PREFIX}*")
+    for unused in least_recently_used(records, kept=TAGS_KEPT, reserved_seconds=RESERVED_SECONDS):
+        _remove(host, unused)
 
 
 def _remove(host: docker.DockerClient, record: Path, *, keep_parents: bool = False) -> None:

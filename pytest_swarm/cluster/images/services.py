@@ -17,7 +17,6 @@ import json
 import os
 import re
 import tarfile
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
@@ -29,7 +28,7 @@ from pytest_swarm.cluster.images.new_layers import layers_in, without_layers
 from pytest_swarm.cluster.images.platforms import image_key, inspect_image, saved_image
 from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.host.folders import staging_folder
+from pytest_swarm.runtime.host.folders import least_recently_used, staging_folder
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, cancellable_pool, wait_until
@@ -376,11 +375,6 @@ def _reserve(path: Path) -> bool:
 
 
 def _remove_old(cache: Path) -> None:
-    last_used = {}
     # Other versions of this package use the prefix `saved-image-`, and take no lock.
-    for path in cache.glob("saved-image*.tar"):
-        with contextlib.suppress(FileNotFoundError):
-            last_used[path] = path.stat().st_mtime
-    for path in sorted(last_used, key=last_used.__getitem__)[:-SAVED_KEPT]:
-        if last_used[path] < time.time() - RESERVED_SECONDS:
-            path.unlink(missing_ok=True)
+    for path in least_recently_used(cache.glob("saved-image*.tar"), kept=SAVED_KEPT, reserved_seconds=RESERVED_SECONDS):
+        path.unlink(missing_ok=True)

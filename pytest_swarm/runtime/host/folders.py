@@ -10,7 +10,8 @@ import contextlib
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
+import time
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from pytest_swarm.runtime.host.ownership import PREFIX, Owner, OwnerState, owner_state
@@ -30,6 +31,16 @@ def cache_path() -> Path:
     except RuntimeError:  # the user has no passwd entry, as in some containers
         home = Path("/")
     return home / ".cache" / _CACHE
+
+
+def least_recently_used(files: Iterable[Path], *, kept: int, reserved_seconds: float) -> list[Path]:
+    """Return the files of a cache beyond the `kept` latest, except those that another run may still be using."""
+    last_used = {}
+    for file in files:
+        with contextlib.suppress(FileNotFoundError):
+            last_used[file] = file.stat().st_mtime
+    older = sorted(last_used, key=last_used.__getitem__)[:-kept]
+    return [file for file in older if last_used[file] < time.time() - reserved_seconds]
 
 
 def cache_directory() -> Path:

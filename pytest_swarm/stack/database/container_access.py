@@ -163,15 +163,15 @@ class Container:
             with tarfile.open(fileobj=response.raw, mode="r|", bufsize=1 << 16) as entries:
                 yield ((entry, entries.extractfile(entry) if entry.isfile() else None) for entry in entries)
 
-    def read_text(self, path: str) -> str:
+    def read_text(self, path: str, limit: int = _MAX_TEXT_BYTES) -> str:
         """Return the beginning of a file, or "" if it cannot be read."""
         with contextlib.suppress(*read_errors()), self.archive(path) as entries:
             _, file = next(entries, (None, None))
-            if file and (content := file.read(_MAX_TEXT_BYTES)):
+            if file and (content := file.read(limit)):
                 return content.decode(errors="replace")
         # An archive does not follow a link, and lacks what is in memory, such as the secrets of Docker's swarm mode.
         with contextlib.suppress(*read_errors()):
-            output = self.run(["head", "-c", str(_MAX_TEXT_BYTES), path])
+            output = self.run(["head", "-c", str(limit), path])
             return "" if output.status else output.text
         return ""
 

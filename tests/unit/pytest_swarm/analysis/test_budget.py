@@ -409,8 +409,8 @@ def test_a_changed_default_leaves_the_limits_and_the_other_defaults_and_survives
 
 
 def test_audits_are_allowed_unless_they_exceed_a_key_that_is_not_covered() -> None:
-    assert not Budget().allows({"jobs_lost": 1}, ())
-    assert Budget().allows({"jobs_lost": 1}, ("jobs_lost",))
+    assert Budget().broken_by({"jobs_lost": 1}, ())
+    assert not Budget().broken_by({"jobs_lost": 1}, ("jobs_lost",))
 
 
 @pytest.mark.parametrize(

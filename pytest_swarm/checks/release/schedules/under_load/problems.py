@@ -42,7 +42,7 @@ from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status, is_limited
 from pytest_swarm.verdict.scope import tested_by_load
 from pytest_swarm.verdict.sections import Grid, GridRow, Position, ReportSection, list_section
-from pytest_swarm.verdict.wording import listed, sentence
+from pytest_swarm.verdict.wording import by_symptom, listed, sentence
 from swarm_loadgen.record import DENIALS
 
 _FAILURES_SHOWN = 4
@@ -280,7 +280,7 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
     harm.add("proof", problem.proof)
     harm.add("tried", problem.tried)
     failures = problem.failures
-    harm.add("fails", *_failure_lines(failures))
+    harm.add("fails", *by_symptom((each.route or each.task, each.detail) for each in failures)[:_FAILURES_SHOWN])
     harm.add("service", *problem.crashes)
     harm.add("seen", *problem.seen[:_FAILURES_SHOWN])
     harm.routes = set(_routes_of(failures))
@@ -348,17 +348,6 @@ def _users_of(failures: Sequence[TaskFailure]) -> str:
     if Visitor.NEW in users and Visitor.FROM_OLD in users:
         return "new and returning users"
     return users[0] if users else Visitor.EARLIER_URL
-
-
-def _failure_lines(failures: Sequence[TaskFailure]) -> list[str]:
-    by_detail: dict[str, dict[str, None]] = {}
-    for failure in failures:
-        by_detail.setdefault(failure.detail, {})[failure.route or failure.task] = None
-    lines = []
-    for detail, (first, *others) in list(by_detail.items())[:_FAILURES_SHOWN]:
-        verb = "does" if len(others) == 1 else "do"
-        lines.append(f"{first} {detail}, as {verb} {listed(others)}" if others else f"{first} {detail}")
-    return lines
 
 
 def _routes_of(failures: Sequence[TaskFailure]) -> Iterator[tuple[str, str, int]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import posixpath
 from collections.abc import Iterable
 
@@ -65,7 +64,8 @@ class RedisWatch:
         words = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
         variables = self._container.variables
         paths = redis_settings.files_named(words, variables)
-        files = [_read_file(self._container, posixpath.join(config.get("WorkingDir") or "/", path)) for path in paths]
+        folder = config.get("WorkingDir") or "/"
+        files = [self._container.read_text(posixpath.join(folder, path), _MAX_FILE_BYTES) for path in paths]
         host, port = redis_settings.address(self._title, words, files)
         logins = redis_settings.logins(words, variables, files, map(_variables, self._neighbours))
         self.passwords = [login[-1] for login in logins]
@@ -78,11 +78,3 @@ def _variables(container: Container) -> dict[str, str]:
         return container.variables
     except read_errors():
         return {}
-
-
-def _read_file(container: Container, path: str) -> str:
-    with contextlib.suppress(*read_errors()), container.archive(path) as entries:
-        _, file = next(entries, (None, None))
-        if file and (content := file.read(_MAX_FILE_BYTES)):
-            return content.decode(errors="replace")
-    return container.read_text(path)

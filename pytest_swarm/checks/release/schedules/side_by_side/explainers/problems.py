@@ -19,7 +19,7 @@ from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew, harm_of_cause
 from pytest_swarm.verdict.claims import Harm, LoggedLine
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.wording import Versions, listed
+from pytest_swarm.verdict.wording import Versions, by_symptom, listed
 
 _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
 _NO_REPLAY = ReplayAudit(old="", new="", combinations=[], routes=[], failures=[], excluded=[])
@@ -107,10 +107,7 @@ def _add_routes(harm: Harm, failures: Sequence[RouteFailure], versions: Versions
         first.setdefault(f"{failure.method} {failure.route}", failure)
         harm.routes.add((failure.method, failure.route, failure.status))
         harm.count(ROUTES_KEY, names={(failure.method, failure.route)})
-    for detail in dict.fromkeys(failure.detail for failure in first.values()):
-        route, *others = (name for name, failure in first.items() if failure.detail == detail)
-        verb = "does" if len(others) == 1 else "do"
-        harm.add("fails", f"{route} {detail}, as {verb} {listed(others)}" if others else f"{route} {detail}")
+    harm.add("fails", *by_symptom((route, failure.detail) for route, failure in first.items()))
     harm.logged += [
         LoggedLine(failure.exception, versions.age(failure.version)) for failure in first.values() if failure.exception
     ]
