@@ -68,6 +68,7 @@ def result_of(saved: SavedRun) -> Result:
         audits=audits,
         outside_downtime=ledger.without_downtime(set(run.accepted_losses), run.accepted_periods),
         lanes=run.lanes,
+        measures_update=run.service is not None,
         expected_losses=frozenset(run.expected_losses),
         losses_of_policies=run.losses_of_policies,
     )
