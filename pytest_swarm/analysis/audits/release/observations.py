@@ -150,12 +150,12 @@ def gap(state: State, subject: Subject, reason: str) -> Row:
 
 
 def standing(rows: Sequence[Row]) -> list[Row]:
-    """Return the rows that have not been withdrawn. A later state cannot withdraw those of a step or the control."""
+    """Return the rows that have not been withdrawn. Those of a step, or from before the release, stand."""
     withdrawn: set[int] = set()
     for index, row in enumerate(rows):
         if row.weight is Weight.WITHDRAWAL:
             earlier = range(max(0, index - row.attempts), index)
-            later = (each for each in earlier if rows[each].state is row.state or rows[each].state is not State.OLD)
+            later = (each for each in earlier if rows[each].state is row.state or rows[each].state.is_of_release)
             withdrawn.update([index], (each for each in later if not rows[each].state.is_step))
     return [row for index, row in enumerate(rows) if index not in withdrawn]
 

@@ -65,6 +65,11 @@ class State(enum.StrEnum):
         return self.versions.description
 
     @property
+    def is_of_release(self) -> bool:
+        """Whether the release has begun."""
+        return self not in (State.OLD, State.SECOND_TASK)
+
+    @property
     def is_step(self) -> bool:
         """Whether the stack is changing, so that only the load can observe it."""
         return self in (State.MIGRATION, State.UPDATE, State.ROLLBACK)

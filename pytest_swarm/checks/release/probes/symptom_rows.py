@@ -26,6 +26,8 @@ from pytest_swarm.checks.release.judging.table import ObservationTable
 from pytest_swarm.checks.release.plan import Layout
 from swarm_loadgen.masking import Mask, printable
 
+_TOGETHER = 3
+"""Chance does not explain that so many tests fail in so many runs in a row. Stale connections may fail no longer."""
 _Key = tuple[Aspect, str, str]
 
 
@@ -126,7 +128,8 @@ class SymptomRows:
         self._attempt(combination.state, {*seen, *first} - self.excused, visitor)
         self.add(combination, doubtful, Weight.SAMPLE, visitor)
         self.add(combination, _without_handled(settled), Weight.PROOF, visitor)
-        for _ in range(MAX_REPETITIONS):
+        constant = doubtful
+        for runs in range(2, MAX_REPETITIONS + 2):
             open_cells = [cell for cell in self._cells(combination, doubtful) if cell.is_open]
             repeated = among(doubtful, {self._symptoms[cell.key] for cell in open_cells})
             if not (any(cell.is_frequent for cell in open_cells) or (repeated and is_cheap(repeated))):
@@ -135,6 +138,9 @@ class SymptomRows:
             self._attempt(combination.state, repeated, visitor)
             self.add(combination, among(later, repeated), Weight.SAMPLE, visitor)
             self.add(combination, without(later, {*first, *self.failures()}), Weight.HINT, visitor)
+            constant = among(constant, later)
+            if runs == _TOGETHER and sum(symptom.aspect is Aspect.TEST for symptom in constant) >= _TOGETHER:
+                self.add(combination, constant, Weight.PROOF, visitor)
 
     def add_handled(self, combination: Combination, found: Symptoms) -> None:
         """Add the errors of a database from which the application may have recovered. They count beside a failure."""

@@ -145,7 +145,9 @@ class Reference:
         self.remember(trial)
         repeated = trial.having(Outcome.PASSED).intersection(self.recorded.cases)
         failed = {*self._selected(trial), *trial.cases} - repeated
-        self.rows.add_control(self.seen_in(trial), map(SkewSymptom.test, failed))
+        # Until the second run, the name of a route may still hold a generated value.
+        passed = map(SkewSymptom.test, repeated) if trial is self.recorded else self.seen_in(trial)
+        self.rows.add_control(passed, map(SkewSymptom.test, failed))
 
     def _compare_tasks(self, trials: SuiteTrials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
         """Find what fails between two tasks of the old version, and what fails on the second one alone."""
@@ -162,6 +164,8 @@ class Reference:
             for _ in range(_CONTROL_RUNS - 1):
                 constant &= observe(routing).keys() if constant else set()
             between |= constant
+            if routing.is_split:  # now, because what has failed elsewhere would not be repeated on the second task
+                self.rows.excuse(routing, constant, "it also fails between two tasks of the old version")
         self.between_tasks |= between
         if between:
             self._judge_second_task(observe, has_overlap=trials.backend.layout.has_overlap)

@@ -171,7 +171,8 @@ class Reruns:
         since = len(rows.table)
 
         def is_cheap(symptoms: Symptoms) -> bool:
-            return not is_late and self.trials.can_select and self._concerned(symptoms) is not None
+            tests = self._concerned(symptoms) if self.trials.can_select and not is_late else None
+            return tests is not None and len(tests) <= max(1, len(self.reference.counted) // 2)
 
         seen = self.reference.seen_in(trial) - self._unjudged(combination)
         rows.repeat(combination, first, self._repeating(combination, pair, trial), Visitor.SUITE, seen, is_cheap)
@@ -210,15 +211,16 @@ class Reruns:
 
     def _repeating(self, combination: Combination, pair: Pair, trial: Trial) -> Callable[[Symptoms], Symptoms]:
         """Return a function that repeats only the failed tests, unless their symptoms need the data of the others."""
-        needing_others: set[SkewSymptom] | None = None
+        needing_others = set[SkewSymptom]()
+        missed_before = set[SkewSymptom]()
 
         def again(doubtful: Symptoms) -> Symptoms:
             nonlocal needing_others
-            if not needing_others or needing_others.isdisjoint(doubtful):
+            if needing_others.isdisjoint(doubtful):
                 own, found = self._observe(combination, pair, self._concerned(doubtful) or trial.only)
-                missed = doubtful.keys() - found.keys() if needing_others is None and own.only != trial.only else set()
-                needing_others = missed
-                if not missed:
+                needing_others = doubtful.keys() - found.keys() - missed_before if own.only != trial.only else set()
+                missed_before.update(needing_others)
+                if not needing_others:
                     return without(found, self._unjudged(combination))
             _, found = self._observe(combination, pair, trial.only)
             needing_others &= found.keys()

@@ -142,3 +142,24 @@ def test_the_rows_hold_no_secret_and_keep_masked_tests_apart():
 
     assert list(rows.failures()) == [second, error]
     assert not any(word in repr(rows.table.rows) for word in ("otter", "heron"))
+
+
+@pytest.mark.parametrize(("tests", "runs", "has_failed"), [(3, 3, True), (2, 3, False), (3, 2, False)])
+def test_three_tests_that_fail_together_count_after_three_runs(tests, runs, has_failed):
+    rows = new_rows()
+    found = dict.fromkeys(SUITE[:tests], Occurrence())
+    later = iter([found] * (runs - 1))
+
+    rows.repeat(Combination.OLD, found, lambda _: next(later, {}), Visitor.SUITE)
+
+    assert rows.has_failed is has_failed
+
+
+def test_a_withdrawal_spares_the_rows_from_before_the_release():
+    rows = new_rows()
+    rows.add(Combination.NEW, FAILED, Weight.PROOF)
+    rows.add(Combination.SECOND_TASK, FAILED, Weight.PROOF)
+
+    rows.table.withdraw(Combination.NEW.state, 0, "its tests need each other")
+
+    assert list(rows.failures()[TEST]) == ["second-task"]
