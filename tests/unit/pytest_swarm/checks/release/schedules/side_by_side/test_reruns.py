@@ -75,6 +75,14 @@ def test_the_pattern_names_the_cause(check: Callable, fault: str, cause: str, wo
 
 
 @pytest.mark.integration
+def test_a_failed_test_names_its_failed_request(check: Callable[..., Audits]) -> None:
+    audits = check("dropped column")
+
+    test, route = audits.skew.test_failures[0], audits.replay.failures[0]
+    assert (test.route, test.status) == (f"{route.method} {route.route}", 500)
+
+
+@pytest.mark.integration
 def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[..., Audits]) -> None:
     problems = check("both formats").skew.problems
 
