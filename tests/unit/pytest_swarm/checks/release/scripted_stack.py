@@ -184,6 +184,8 @@ class Site:
     has_migration: bool = True
     unstartable: tuple = ()
     """The services and versions whose copies exit at their start after the release, such as "old web"."""
+    reaches_copies: bool = True
+    """Whether the entrance forwards requests to a copy of the web service."""
     allows_one_copy: bool = False
     """Whether a copy of the web service holds a resource until it has exited, so that no other one starts."""
     has_new_script: bool = False
@@ -407,6 +409,7 @@ class Site:
 
         copy = mock.Mock(ready=ready, ids={"web": "copy"}, is_removed=False)
         copy.address = "copy:80" if is_old or self.live is not State.NEW else "new copy:80"
+        copy.was_reached = lambda: self.reaches_copies
         copy.start = lambda: self.copies.append(copy)
         copy.close = lambda: setattr(copy, "is_removed", True)
         return copy

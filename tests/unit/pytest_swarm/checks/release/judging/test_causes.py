@@ -53,6 +53,12 @@ def test_a_failure_of_the_old_version_after_the_migration(example, passing, caus
     assert problem.message is cause
 
 
+def test_a_failure_that_the_new_tasks_of_a_rollback_have_too_is_no_cached_schema():
+    rows = [fails("old", response(500)), *attempts("old-restarted"), fails("rolled-back", response(500))]
+
+    assert [problem.message for problem in problems_of_skew(rows)] == [SkewCause.MIGRATION]
+
+
 @pytest.mark.parametrize(
     ("example", "subject", "cause"),
     [

@@ -1,4 +1,4 @@
-"""A back end whose tasks are servers on the loopback."""
+"""A back end whose tasks are servers on the loopback, or in `memory_network`."""
 
 from __future__ import annotations
 

@@ -14,8 +14,6 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook impo
 from tests.unit.pytest_swarm.function_server import Received, Reply
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
-pytestmark = pytest.mark.integration
-
 
 class Board(Task):
     def __call__(self, request: Received) -> Reply:
@@ -87,6 +85,7 @@ def pull(check: Callable) -> Callable:
     return run
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("options", [{}, {"can_select": False}, {"layout": {"workers": ("w",), "back_ends": ("api",)}}])
 @pytest.mark.parametrize("name", ["flow", pytest.param("renamed", marks=pytest.mark.weekly)])
 def test_a_text_that_changes_with_its_test_passes(pull: Callable, check: Callable, name: str, options: dict) -> None:
@@ -125,6 +124,7 @@ def test_the_requests_of_an_outdated_test_count(pull: Callable, changes, old, ne
     assert evidence(problem, "fails") == [fails]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "code"),
     [("garbles-2-on-1", "new-data"), pytest.param("garbles-1-on-2", "old-data", marks=pytest.mark.weekly)],
@@ -159,6 +159,7 @@ def test_a_new_test_that_crashes_the_old_version_fails(pull: Callable, first: li
     assert (problem.code, evidence(problem, "fails")) == ("new-requests", ["POST /notes returns 500"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("changes", "step", "warnings"),
     [("kinds", posts(body="poll"), 1), ("added", page("/deal"), 0), ("strict", refuses(body="video"), 0)],
@@ -170,6 +171,7 @@ def test_only_a_rejection_by_an_existing_route_is_a_warning(pull: Callable, chan
     assert all("new clients must wait" in each and "POST /notes returns 422" in each for each in conclusion.warnings)
 
 
+@pytest.mark.integration
 def test_a_renamed_test_that_fails_in_both_forms_is_not_outdated(pull: Callable) -> None:
     assert pull("garbles-2-on-2", [flow(TEA)], [flow(TEA, name="renamed")])[0]
 
@@ -186,6 +188,7 @@ def test_one_flake_of_the_new_form_does_not_decide(pull: Callable) -> None:
     assert not pull("title", [flow(OLD)], [flow(NEW, lambda _: next(runs))])[0]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("changes", "first", "codes"), [("title", NEW, []), ("garbles-2-on-1", OLD, ["new-data"])])
 def test_a_test_may_need_the_id_that_another_one_got(pull: Callable, changes, first, codes) -> None:
     ids = {}
@@ -200,6 +203,7 @@ def test_a_test_may_need_the_id_that_another_one_got(pull: Callable, changes, fi
     assert [each.code for each in pull(changes, [flow(OLD, creates), reads], [flow(first, creates), reads])[0]] == codes
 
 
+@pytest.mark.integration
 def test_a_random_value_of_one_test_hides_no_change_of_another(pull: Callable) -> None:
     random = flow(lambda url: posts(body=uuid.uuid4().hex)(url), name="random")
 
@@ -214,6 +218,7 @@ def test_the_job_of_a_new_feature_meets_the_old_worker(pull: Callable) -> None:
     assert (problem.code, evidence(problem, "log")) == ("services", ["old worker: KeyError: 'export'"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("fault", ["gift-1-on-2", pytest.param("gift-2-on-1", marks=pytest.mark.weekly)])
 def test_consecutive_writes_meet_both_versions_with_each_value(check: Callable, fault: str) -> None:
     def pays(text: str) -> Callable:
@@ -222,6 +227,7 @@ def test_consecutive_writes_meet_both_versions_with_each_value(check: Callable, 
     assert check(fault, flow(OLD), pays("plain"), pays("gift"), task=Board).skew.problems
 
 
+@pytest.mark.integration
 def test_the_rows_that_an_outdated_test_no_longer_deletes_fail_no_other(pull: Callable, check: Callable) -> None:
     def tidy(heading: Callable) -> Callable:
         def step(url: str) -> bool:
@@ -236,6 +242,7 @@ def test_the_rows_that_an_outdated_test_no_longer_deletes_fail_no_other(pull: Ca
     assert (problems, conclusion.result, check.stacks) == ([], "passed", 1)
 
 
+@pytest.mark.integration
 def test_a_renamed_field_may_hold_a_decimal(pull: Callable) -> None:
     def weighs(field: str) -> Callable:
         return flow(lambda url: requests.post(f"{url}/weigh", json={field: 0.5}).ok)
@@ -243,6 +250,7 @@ def test_a_renamed_field_may_hold_a_decimal(pull: Callable) -> None:
     assert [each.code for each in pull("field", [weighs("weight")], [weighs("grams")])[0]] == ["new-version"]
 
 
+@pytest.mark.integration
 def test_a_rejection_that_several_outdated_tests_meet_is_found_at_once(check: Callable) -> None:
     old, new = ([*(flow(step, name=name) for name in "ba"), OTHER] for step in (TEA, posts(text="tea")))
 

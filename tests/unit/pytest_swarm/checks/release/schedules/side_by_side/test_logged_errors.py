@@ -14,8 +14,6 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side import notebo
 from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook import ALL_SERVICES, notes_of
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, counted, evidence, figures
 
-pytestmark = pytest.mark.integration
-
 
 def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[..., Audits]) -> None:
     audits = check("unasserted error")
@@ -43,6 +41,7 @@ def test_an_error_that_only_a_log_shows_fails_the_release(check: Callable, fault
     assert (figures(audits)["errors_logged"], "errors_logged" in counted(audits).without_default) == (1, False)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("layout", [{}, ALL_SERVICES])
 def test_an_error_that_the_new_version_logs_alone_fails_as_in_the_sweeps(check: Callable, layout: dict) -> None:
     audits = check("noisy new", layout=layout)
@@ -52,6 +51,7 @@ def test_an_error_that_the_new_version_logs_alone_fails_as_in_the_sweeps(check: 
     assert list(map(str, problem.errors)) == ["new web logged: ImportError: no optional accelerator"]
 
 
+@pytest.mark.integration
 def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable[..., Audits]) -> None:
     audits = check("dropped column")
 
@@ -75,6 +75,7 @@ def test_a_stale_statement_fails_the_release_only_with_a_request(check: Callable
     assert warning.startswith("no request, test or job failed, but db logged: ERROR: cached plan")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("recurs", "causes"), [(True, ["migration"]), (False, [])])
 def test_a_missing_value_in_the_database_log_must_recur(check: Callable, recurs: bool, causes: list[str]) -> None:
     class Racing(notebook.Task):

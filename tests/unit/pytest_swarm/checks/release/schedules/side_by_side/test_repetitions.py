@@ -2,8 +2,6 @@
 
 import itertools
 
-import pytest
-
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.checks.release.schedules.side_by_side.steps import SkewRun
 from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook import (
@@ -15,7 +13,6 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook impo
     send,
 )
 
-pytestmark = pytest.mark.integration
 WORKS = 200, JSON, '{"ok": true}'
 OVERLAP = {"has_overlap": True}
 

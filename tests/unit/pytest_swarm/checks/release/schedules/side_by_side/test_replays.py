@@ -65,7 +65,6 @@ def codes(audit: ReplayAudit) -> list[str]:
     return [each.code for each in audit.findings()]
 
 
-@pytest.mark.integration
 def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
     audits, workload, _ = check()
     audit = audits.replay
@@ -104,7 +103,6 @@ def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(ch
     assert not [each for each in (PASSWORD, *database.sessions) if each in shown]
 
 
-@pytest.mark.integration
 def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
     audits, *_ = check("new format")
     audit = audits.replay
@@ -125,7 +123,6 @@ def test_a_route_that_fails_beside_a_second_task_is_a_failure(check: Check) -> N
     assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["OperationalError: database is locked"]
 
 
-@pytest.mark.integration
 def test_a_route_that_no_copy_can_serve_is_named_and_sent_to_the_updated_stack(check: Check) -> None:
     audits, *_ = check("second task", has_overlap=False)
     audit = audits.replay
@@ -146,7 +143,6 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     assert figures(Audits(replay=audit))["routes_failed"] == len(audit.routes)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "response"),
     [
@@ -191,7 +187,6 @@ def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, note
     assert all(each.severity is Severity.NOTE for each in audit.findings())
 
 
-@pytest.mark.integration
 def test_a_quota_is_not_judged_if_no_other_version_can_be_compared(check: Check) -> None:
     audits, *_ = check("quota", "exclusive lock")
     audit = audits.replay
@@ -222,13 +217,11 @@ def test_a_changed_response_is_shown_without_failing(check: Check) -> None:
     )
 
 
-@pytest.mark.integration
 def test_redirects_to_the_login_prove_nothing(check: Check) -> None:
     with pytest.raises(NothingRecorded, match="2 of 3 recorded routes only ask for a login"):
         check(logs_in=False)
 
 
-@pytest.mark.integration
 def test_without_writes_a_session_that_was_ended_is_reported(check: Check) -> None:
     with pytest.raises(NothingRecorded, match="the recorded session has expired"):
         check(allow_writes=False)

@@ -35,7 +35,6 @@ from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence, f
 OVERLAPPING = {"workers": ("worker",), "overlapping_workers": ("worker",)}
 
 
-@pytest.mark.integration
 def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits]) -> None:
     audits = check("", layout=ALL_SERVICES)
 
@@ -49,7 +48,6 @@ def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits])
     } == {(route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")}
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "cause", "words", "first"),
     [
@@ -74,7 +72,6 @@ def test_the_pattern_names_the_cause(check: Callable, fault: str, cause: str, wo
     assert [each.code for each in problems_of(audited(audits))] == [cause]
 
 
-@pytest.mark.integration
 def test_a_failed_test_names_its_failed_request(check: Callable[..., Audits]) -> None:
     audits = check("dropped column")
 
@@ -82,7 +79,6 @@ def test_a_failed_test_names_its_failed_request(check: Callable[..., Audits]) ->
     assert (test.route, test.status) == (f"{route.method} {route.route}", 500)
 
 
-@pytest.mark.integration
 def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[..., Audits]) -> None:
     problems = check("both formats").skew.problems
 
@@ -92,7 +88,6 @@ def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[
     ]
 
 
-@pytest.mark.integration
 def test_workers_that_overlap_run_together(check: Callable[..., Audits]) -> None:
     audits = check("duplicate work", layout=OVERLAPPING)
 
@@ -102,7 +97,6 @@ def test_workers_that_overlap_run_together(check: Callable[..., Audits]) -> None
     assert not check("duplicate work", layout={"workers": ("worker",)}).skew.problems
 
 
-@pytest.mark.integration
 def test_a_rejection_names_its_version_although_another_test_provokes_the_same(check: Callable[..., Audits]) -> None:
     def is_refused(base_url: str) -> bool:
         return bool(send(base_url, "GET", "/notes/999"))
@@ -137,14 +131,12 @@ def test_estimated_times_show_only_requests_that_failed(
     assert bool(evidence(problem, "requests")) is is_shown
 
 
-@pytest.mark.integration
 def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one_runs(check: Callable) -> None:
     (problem,) = check("new enum value", layout={"has_migration": False}).skew.problems
 
     assert (problem.cause, problem.combinations[0], "has started" in problem.message) == ("migration", "old", True)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("failing_runs", [{1}, {2}, {3}, {4, 5, 6, 7}])
 def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits], failing_runs: set[int]) -> None:
     runs = itertools.count(1)
@@ -179,7 +171,6 @@ def test_a_failure_in_every_other_run_is_confirmed_by_repeating_its_test(check: 
     assert whole_runs <= 5
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("has_fresh", [True, False])
 def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..., Audits], has_fresh: bool) -> None:
     audits = check("local state", has_fresh=has_fresh)
@@ -191,7 +182,6 @@ def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..
     assert "not judged, because it fails between two tasks of the old version" in "\n".join(notes_of(audits))
 
 
-@pytest.mark.integration
 def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callable[..., Audits]) -> None:
     skew = check("quota", has_fresh=False).skew
 
@@ -200,7 +190,6 @@ def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callabl
     assert "stopped passing on both versions" in skew.tests[0].not_judged
 
 
-@pytest.mark.integration
 def test_tests_that_skip_themselves_do_not_pass(check: Callable[..., Audits]) -> None:
     def skips(base_url: str) -> bool | None:
         return note_is_saved(base_url) or None
@@ -214,7 +203,6 @@ def always_fails(base_url: str) -> bool:
     return False
 
 
-@pytest.mark.integration
 def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -224,7 +212,6 @@ def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[...,
     assert [each.code for each in check("", fails_last, has_fresh=False).doubts()] == ["tests-not-judged"]
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("result", [False, None])
 def test_a_replay_does_not_make_up_for_tests_that_never_pass(check: Callable[..., Audits], result: bool | None) -> None:
     audits = check("wrong value", lambda base_url: home_is_requested(base_url) and result)
@@ -232,7 +219,6 @@ def test_a_replay_does_not_make_up_for_tests_that_never_pass(check: Callable[...
     assert (audits.skew.methods, [each.code for each in audits.doubts()]) == ((Method.REPLAY,), ["tests-not-judged"])
 
 
-@pytest.mark.integration
 def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -242,7 +228,6 @@ def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(chec
     assert [each.code for each in check("", stops, has_fresh=False).skew.doubts()] == ["test-stopped-passing"]
 
 
-@pytest.mark.integration
 def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -258,7 +243,6 @@ def once() -> Callable[[str], bool]:
     )
 
 
-@pytest.mark.integration
 def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> None:
     alone, beside = (check("new enum value", once(), *each) for each in ([], [home_is_requested]))
 
@@ -270,7 +254,6 @@ def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> 
         check("", once(), method=Method.RERUN, has_fresh=False)
 
 
-@pytest.mark.integration
 def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migration(check: Callable) -> None:
     def starts_empty(base_url: str) -> bool:
         return send(base_url, "GET", "/notes/0")[1] == b"{}"
@@ -280,7 +263,6 @@ def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migrati
     assert (skew.problems, skew.tests[0].not_judged) == ((), "does not pass repeatedly on the old version")
 
 
-@pytest.mark.integration
 def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) -> None:
     names = ("a" * each for each in itertools.count(1))
 
@@ -289,7 +271,6 @@ def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) ->
     assert {each.route for each in audits.replay.routes} == {"/", "/users/*/preview"}
 
 
-@pytest.mark.integration
 def test_the_load_deletes_the_rows_that_the_tests_would_delete(check: Callable) -> None:
     class Counting(notebook.Task):
         def read(self, path: str) -> tuple:
@@ -311,7 +292,6 @@ class OwnTokens(notebook.Task):
         return 200 if request.path in ("/", f"/orders/{self.version}") else 401, notebook.JSON, '{"ok": true}'
 
 
-@pytest.mark.integration
 def test_versions_that_reject_each_other_s_tokens_have_no_safe_rollback(check: Callable[..., Audits]) -> None:
     def order_is_placed(base_url: str) -> bool:
         send(base_url, "POST", send(base_url, "POST", "/tokens")[0])
@@ -323,14 +303,12 @@ def test_versions_that_reject_each_other_s_tokens_have_no_safe_rollback(check: C
     assert conclusion_of(audited(audits)).safety["rollback"] == "unsafe"
 
 
-@pytest.mark.integration
 def test_a_rollback_is_not_safe_if_the_old_version_never_got_the_new_one_s_output(check: Callable[..., Audits]) -> None:
     audits = check("", combinations=(Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK))
 
     assert conclusion_of(audited(audits)).safety["rollback"] == "partly tested"
 
 
-@pytest.mark.integration
 def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> None:
     class Command(Dialect):
         is_command = True
@@ -348,7 +326,6 @@ def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> Non
     assert conclusion_of(audited(accepted)).safety == {"rollout": "safe", "rollback": "risk accepted"}
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("method", Method)
 @pytest.mark.parametrize(("status", "header"), [(302, "Location"), (200, "HX-Redirect")])
 def test_a_redirect_to_the_login_fails_either_method(check: Callable, method: Method, status: int, header: str) -> None:

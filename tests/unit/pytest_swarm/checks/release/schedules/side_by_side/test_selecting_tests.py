@@ -18,8 +18,6 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook impo
 )
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 
-pytestmark = pytest.mark.integration
-
 
 def test_slow_tests_are_replayed(check: Callable[..., Audits]) -> None:
     skew = check("", rerun_seconds=5, can_select=False).skew
@@ -54,6 +52,7 @@ def copies_of(test: Callable, count: int) -> list[Callable]:
     return [notebook.named(f"{test.__name__}_{each}", test) for each in range(count)]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("can_select", "suites"), [(True, 5.5), (False, 7)])
 def test_a_safe_release_costs_at_most_seven_suites(check: Callable, can_select: bool, suites: float) -> None:
     tests = copies_of(long_visit, 4)

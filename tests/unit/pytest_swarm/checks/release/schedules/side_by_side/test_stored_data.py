@@ -12,7 +12,6 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook impo
 from tests.unit.pytest_swarm.verdicts import audited, evidence
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "method", "code", "affects"),
     [
@@ -30,7 +29,6 @@ def test_old_rows_are_read_although_tests_create_their_own(check: Callable, faul
     assert evidence(problem, "when")[0].startswith("with data and sessions from before the release")
 
 
-@pytest.mark.integration
 def test_an_old_row_that_a_later_run_deletes_raises_no_alarm(check: Callable) -> None:
     notes = []
 
@@ -45,7 +43,6 @@ def test_an_old_row_that_a_later_run_deletes_raises_no_alarm(check: Callable) ->
     assert (skew.problems, skew.old_reads.count) == ((), 2)
 
 
-@pytest.mark.integration
 def test_the_other_version_reads_a_row_before_a_test_deletes_it(check: Callable) -> None:
     def cleans_up(base_url: str) -> bool:
         return bool(send(base_url, "DELETE", send(base_url, "POST", "/notes")[0]))
@@ -80,7 +77,6 @@ def test_a_young_read_may_have_expired_only_if_others_of_its_route_have() -> Non
     assert [may_have_expired(young, 1010, [young], is_short_lived=each) for each in (True, False)] == [True, False]
 
 
-@pytest.mark.integration
 def test_the_route_of_an_old_row_lacks_the_name_that_its_test_made_up(check: Callable) -> None:
     def reads(base_url: str) -> bool:
         number = int(send(base_url, "POST", "/notes")[0].rpartition("/")[2])

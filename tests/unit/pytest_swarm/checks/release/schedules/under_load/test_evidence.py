@@ -133,6 +133,13 @@ def test_routes_with_random_names_fail_through_their_task(stack):
     assert stack(respond, path=lambda _: f"/users/{next(users)}", tasks=("list",)).release().rollout == "unsafe"
 
 
+def test_a_mix_whose_copy_gets_no_request_is_not_tested(stack):
+    site = stack(reaches_copies=False).release()
+
+    assert (site.problems, site.rollout) == ([], "partly tested")
+    assert any("web sent no request to the copy of web" in line for line in site.conclusion.warnings)
+
+
 def test_a_server_error_after_the_load_excuses_nothing_in_the_mixes(stack):
     site = stack()
 
