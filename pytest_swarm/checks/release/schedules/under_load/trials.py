@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.observations import UNSERVED, Cell, Judgment, Row
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.release.judging.judge import judge
+from pytest_swarm.checks.release.judging.judge import MAX_REPETITIONS, judge
 from pytest_swarm.checks.release.judging.table import ObservationTable
 from pytest_swarm.checks.release.observers.observer import MAX_RUNS, SweepAttempt, SweepObserver
 from pytest_swarm.checks.release.probes.probe import PAUSE_SECONDS, ProbeResult, SweepProbe
@@ -22,7 +22,6 @@ from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 
 MAX_SECONDS = 1800.0
 """The total time of a release's sweeps after which no further sweep begins."""
-_MAX_REPETITIONS = 20
 _REPEAT_SECONDS = 45.0
 _ASSURED_REPETITIONS = 4
 """These run however long they take, unless another failure is proven. So do all that a frequent failure needs."""
@@ -118,12 +117,12 @@ class Trials:
     def _repetitions(self, probe: SweepProbe, state: State) -> Iterator[list[Cell]]:
         """Yield the undecided cells before each further attempt."""
         deadline = time.monotonic() + _REPEAT_SECONDS
-        for count in range(_MAX_REPETITIONS):
+        for count in range(MAX_REPETITIONS):
             cells = self._table.cells(state)
             open_cells = [cell for cell in cells if cell.is_open and probe.decides(cell)]
             is_proven = any(cell.judgment is Judgment.FAILED for cell in cells)
             # The judge's threshold grows with the number of subjects.
-            is_frequent = any(2 * cell.failures > cell.attempts and not cell.control_failures for cell in open_cells)
+            is_frequent = any(cell.is_frequent for cell in open_cells)
             is_assured = not is_proven and (is_frequent or count < _ASSURED_REPETITIONS)
             if not open_cells or (not is_assured and time.monotonic() > deadline):
                 return
