@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.observations import Cell, Judgment
@@ -19,11 +18,6 @@ def disturbances_between(began: float, ended: float, operations: Iterable[Operat
         if operation.is_fault or operation.kind is OperationKind.DRAIN
         if operation.started <= ended and began <= operation.finished + AFTER_FAULT_SECONDS
     ]
-
-
-def recovered_at(disturbances: Iterable[Operation]) -> float:
-    """Return when the stack's clients have had the time to reconnect; infinity while a disturbance lasts."""
-    return max((operation.finished + AFTER_FAULT_SECONDS for operation in disturbances), default=-math.inf)
 
 
 def named(disturbance: Operation) -> str:

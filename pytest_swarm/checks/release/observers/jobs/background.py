@@ -256,7 +256,7 @@ class BackgroundWork(SweepObserver):
         # RabbitMQ shows a single job only when it delivers it.
         waiting |= {name for name, queue in queues.items() if queue.waiting and name.service in self.brokers.pushing}
         backlogs = [name.name for name in waiting if name in queues and queues[name].is_consumed]
-        if waited < RUNNING_SECONDS and (backlogs or any(map(_may_be_running, own))):
+        if waited < RUNNING_SECONDS and (backlogs or any(map(may_be_running, own))):
             return NotYet("jobs are waiting or running")
         # A job that a later one has overtaken is not in a backlog, but may be scheduled.
         taken = {each.job.queue for each in self.jobs.deliveries if each.job.taken and each.job.enqueued > ended}
@@ -303,7 +303,7 @@ def _span(delivery: Delivery) -> tuple[float, float]:
     return began, delivery.ended or worker_ended
 
 
-def _may_be_running(delivery: Delivery) -> bool:
+def may_be_running(delivery: Delivery) -> bool:
     if delivery.fate is Fate.UNKNOWN and not delivery.ended:
         return clock.now() < delivery.job.taken + JOB_SECONDS
     return delivery.fate is Fate.RUNNING

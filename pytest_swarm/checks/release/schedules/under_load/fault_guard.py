@@ -9,12 +9,9 @@ from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.audits.release.observations import Aspect, Judgment, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.task_failures import AFTER_FAULT_SECONDS
 from pytest_swarm.checks.release.judging.judge import judge
-from pytest_swarm.checks.release.observers.disturbances import (
-    first_new_symptom,
-    named,
-    recovered_at,
-)
+from pytest_swarm.checks.release.observers.disturbances import first_new_symptom, named
 from pytest_swarm.checks.release.observers.observer import ObservedStack
 from pytest_swarm.checks.release.observers.timeline import step_of
 from pytest_swarm.cluster.services.conditions import AT_REST
@@ -57,7 +54,7 @@ class FaultGuard:
         self._stack.cluster.progress(f"letting the stack recover from {named(last)}")
         for service in self._stack.release.services.values():
             service.wait_converged(ends=AT_REST)
-        time.sleep(max(recovered_at(recent) - clock.now(), 0.0))
+        time.sleep(max(last.finished + AFTER_FAULT_SECONDS - clock.now(), 0.0))  # for the clients to reconnect
         return clock.now()
 
     @contextlib.contextmanager

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Set
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.checks.release.errors import sweep_errors
-from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
+from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork, may_be_running
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
 from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint
@@ -148,12 +148,8 @@ class Tracer(LaterStep):
         def have_ended() -> Done[set[str]] | NotYet:
             own = [each for each in jobs.refresh() if each.job.enqueued >= since and each.is_due]
             diverted = {each.service for each in own if each.worker and not each.worker.is_copy} & self._runtimes.keys()
-            is_running = any(
-                each.fate in (Fate.WAITING, Fate.RUNNING)
-                or (each.fate is Fate.UNKNOWN and not each.ended and clock.now() < each.job.taken + JOB_SECONDS)
-                for each in own
-                if each.service not in diverted
-            )
+            of_copies = [each for each in own if each.service not in diverted]
+            is_running = any(each.fate is Fate.WAITING or may_be_running(each) for each in of_copies)
             return NotYet("they are waiting or running") if is_running else Done(diverted)
 
         schedulers = set(map(jobs.producer_of, jobs.deliveries))
