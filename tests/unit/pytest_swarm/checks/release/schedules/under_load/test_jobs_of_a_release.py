@@ -213,3 +213,10 @@ def test_a_lasting_backlog_makes_the_run_unproven(stack):
     site.enqueue = lambda *_: site.enqueued.append(("redis", Job(1, 1, "mail", Fate.WAITING, site.advance())))
 
     assert site.release().audit.reached_limits == ("the queue mail kept a backlog for 60 s",)
+
+
+def test_jobs_that_fail_together_in_a_single_sweep_only_warn(stack):
+    sweeps = itertools.chain([["failed"] * 10], itertools.repeat(["finished"]))
+    run = stack(jobs=lambda state: next(sweeps) if state is State.NEW else ["finished"]).release()
+
+    assert (run.result.status, run.rollout) == ("passed", "suspect")

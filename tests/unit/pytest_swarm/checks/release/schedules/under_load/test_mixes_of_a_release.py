@@ -67,3 +67,54 @@ def test_a_restart_or_a_limit_is_no_other_version():
 
     assert code_of(spec()) == code_of(spec(ForceUpdate=1, Resources={"Limits": {"NanoCPUs": 1}}))
     assert code_of(spec()) != code_of(spec("shop:2"))
+
+
+@pytest.mark.parametrize("tiers", [Tiers(WEB, workers=WORKER), Tiers(WEB, ("api",), WORKER)])
+def test_after_a_rollback_every_mix_counts_even_if_the_servers_never_overlap(tiers):
+    mixes = plan_mixes(tiers, is_rolled_back=True)
+
+    assert {mix.has_overlap for mix in mixes} == {True}
+
+
+@pytest.mark.parametrize(("overlapping", "counted"), [(WEB, "new-back-ends"), (("api",), "old-back-ends")])
+def test_a_mix_of_servers_needs_the_overlap_of_its_old_one(overlapping, counted):
+    mixes = plan_mixes(Tiers(WEB, ("api",), overlapping=overlapping), is_rolled_back=False)
+
+    assert [mix.state for mix in mixes if mix.state.mixes_servers and mix.has_overlap] == [counted]
+
+
+@pytest.mark.parametrize(
+    ("tiers", "is_rolled_back", "spans"),
+    [
+        (Tiers(WEB), False, ["old-to-new"]),
+        (Tiers(WEB), True, ["old-to-new", "new-to-old"]),
+        (Tiers(WEB, overlapping=WEB), False, ["old-to-new", "new-to-old"]),
+        (Tiers(workers=WORKER), True, []),
+    ],
+)
+def test_a_new_page_meets_an_old_server_only_in_an_overlap_or_a_rollback(tiers, is_rolled_back, spans):
+    mixes = plan_mixes(tiers, is_rolled_back=is_rolled_back, can_span=True)
+
+    assert [(mix.state, mix.has_overlap) for mix in mixes if mix.state.is_span] == [(span, True) for span in spans]
+
+
+@pytest.mark.parametrize("is_rolled_back", [False, True])
+def test_a_mix_names_the_worker_or_the_caller_and_its_version(is_rolled_back):
+    tiers = Tiers(("proxy", "web"), ("api",), WORKER, pairs=[("proxy", "web"), ("web", "api")])
+
+    meetings = {mix.state: mix.services for mix in plan_mixes(tiers, is_rolled_back=is_rolled_back)}
+
+    assert {state: (each.subjects, each.others, each.is_subject_new) for state, each in meetings.items()} == {
+        "old-workers": (WORKER, ("proxy", "web"), False),
+        "old-web": (WORKER, ("proxy", "web"), True),
+        "old-back-ends": (WEB, ("api",), True),
+        "new-back-ends": (WEB, ("api",), False),
+        "old-callees": (("proxy",), WEB, True),
+        "new-callees": (("proxy",), WEB, False),
+    }
+
+
+def test_a_mix_of_servers_keeps_the_workers_of_the_stack():
+    mixes = plan_mixes(Tiers(WEB, ("api",), WORKER), is_rolled_back=True)
+
+    assert [mix.workers for mix in mixes if mix.state.mixes_servers] == [(), ()]
