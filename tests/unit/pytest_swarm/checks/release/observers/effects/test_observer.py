@@ -1,0 +1,105 @@
+"""When the effects of jobs stand in for a broker, and what the sweeps then wait for."""
+
+from types import SimpleNamespace as Fake
+from unittest import mock
+
+import pytest
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS, REPEATED, EffectCount
+from pytest_swarm.analysis.audits.release.observations import Weight
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.release.observers.effects import observer
+from pytest_swarm.checks.release.observers.effects.observer import EffectsObserver
+from pytest_swarm.checks.release.observers.jobs.background import RUNNING_SECONDS, SWEEPS_FOR_A_JOB
+from pytest_swarm.runtime import clock
+
+PERIODS = {State.OLD: (0, 1), State.MIGRATED: (2, 3), State.NEW: (4, 5)}
+
+
+@pytest.fixture
+def learned(monkeypatch):
+    def build(*, workers=("worker",), producers=(), tables=(), known=("mails",), effects_at=()):
+        """`producers` have sent the jobs that a broker shows. `effects_at` are the starts of periods with effects."""
+        effects = mock.Mock(known=known, has_any=lambda began, *_: began in effects_at)
+        effects.counts.return_value = effects.surpluses.return_value = []
+        monkeypatch.setattr(observer, "JobEffects", lambda *_: effects)
+        monkeypatch.setattr(clock, "now", lambda: 6.0)
+        background = mock.Mock(periods=PERIODS, swept=list(PERIODS), queues=Fake(stalled={}))
+        background.jobs = Fake(refresh=lambda: producers, producer_of=str, deliveries=[], at_stops={}, first_pause=0)
+        background.jobs.table_worker = ""
+        background.roles.unobserved = set(workers)
+        background.brokers.tables = Fake(is_searching=True, names=tables)
+        own = EffectsObserver(mock.Mock(observer=lambda _: background))
+        own.learn()
+        return own, background
+
+    return build
+
+
+@pytest.mark.parametrize(
+    ("settings", "witnessed", "of_table"),
+    [
+        ({}, {"worker"}, ""),
+        ({"known": []}, set(), ""),
+        ({"producers": ["web"]}, set(), ""),
+        ({"tables": ["jobs"]}, set(), "worker"),
+        ({"tables": ["jobs"], "workers": ["a", "b"]}, set(), ""),
+        ({"tables": ["jobs"], "workers": ["worker", "beat"], "producers": ["beat"]}, set(), "worker"),
+    ],
+)
+def test_the_effects_stand_in_only_without_a_queue_that_can_be_read(learned, settings, witnessed, of_table):
+    own, background = learned(**settings)
+
+    assert (own.workers, background.jobs.table_worker) == (witnessed, of_table)
+
+
+def test_a_state_of_the_release_without_any_effect_is_untested(learned):
+    own, _ = learned(effects_at=[2])
+
+    assert [(row.state, row.weight) for row in own.last_rows(Audits())] == [(State.NEW, Weight.GAP)]
+
+
+def test_other_effects_and_repeated_jobs_only_warn(learned):
+    own, _ = learned(effects_at=[2, 4])
+    count = EffectCount(source="orders", table="mails", rows=9, done=4, lost={}, has_changed=True)
+    own.effects.counts.return_value = [count]
+    own.effects.surpluses.return_value = [(State.UPDATE, "mails", 1), (State.WORKER_STOP, "mails", 0)]
+
+    rows = [(row.state, row.symptom, row.weight) for row in own.last_rows(Audits())]
+
+    assert rows == [(State.NEW, OTHER_EFFECTS, Weight.HINT), (State.UPDATE, REPEATED, Weight.HINT)]
+
+
+@pytest.mark.parametrize(
+    ("state", "runs", "effects_at", "needs_more"),
+    [
+        (State.MIGRATED, 1, [], True),
+        (State.MIGRATED, SWEEPS_FOR_A_JOB, [], False),
+        (State.NEW, SWEEPS_FOR_A_JOB, [2], True),
+        (State.NEW, 1, [4], False),
+    ],
+)
+def test_a_state_is_swept_until_its_first_effect_and_longer_if_it_starts_a_worker(
+    learned, state, runs, effects_at, needs_more
+):
+    own, _ = learned(effects_at=effects_at)
+
+    assert own.needs_more(state, 0.0, runs) is needs_more
+
+
+@pytest.mark.parametrize(
+    ("waited", "is_starting", "effects_at", "awaited"),
+    [
+        (0.0, False, [4], "rows are waiting for their effects"),
+        (RUNNING_SECONDS, False, [], ""),
+        (RUNNING_SECONDS, True, [], "a worker is starting"),
+        (RUNNING_SECONDS, True, [4], ""),
+    ],
+)
+def test_a_sweep_waits_longer_only_for_a_worker_that_is_starting(learned, waited, is_starting, effects_at, awaited):
+    own, background = learned(effects_at=effects_at)
+    own.effects.is_settled.return_value = False
+    background.roles.is_any_starting.return_value = is_starting
+
+    assert own.awaited(State.NEW, 4.0, waited) == awaited
