@@ -19,6 +19,7 @@ from pytest_swarm.cli.main import _parser
 from pytest_swarm.stack.release import MigrationFailed, take_steps
 from pytest_swarm.stack.release_change import ReleaseChange
 from pytest_swarm.verdict.model import Conclusion
+from pytest_swarm.verdict.outcome import ChangeOutcome
 from tests.unit.pytest_swarm.rollouts import books, load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of
 
@@ -29,11 +30,11 @@ STEPS = ["migrate", "update", "rollback"]
 def test_the_audits_are_collected_also_after_a_failed_step(error, steps: list[str]) -> None:
     both, replay = mock.Mock(), mock.Mock(ReplayAudit)
     both.migrate.side_effect = error
-    both.audits.return_value = Audits(replay=replay)
+    both.outcome.return_value = ChangeOutcome(audits=Audits(replay=replay))
 
-    outcome = ReleaseChange(lambda: take_steps(both, 0.0, rollback=True), both.audits)(mock.MagicMock())
+    outcome = ReleaseChange(lambda: take_steps(both, 0.0, rollback=True), both.outcome)(mock.MagicMock())
 
-    assert [name for name, *_ in both.method_calls] == [*steps, "audits"]
+    assert [name for name, *_ in both.method_calls] == [*steps, "outcome"]
     assert (outcome.failure, outcome.audits) == (str(error or ""), Audits(replay=replay))
 
 

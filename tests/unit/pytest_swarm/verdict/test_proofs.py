@@ -42,7 +42,18 @@ def with_losses(saved, **fields):
 
 
 def without_rows(saved, *aspects):
-    return saved._replace(rows=[row for row in saved.rows if row.subject.aspect not in aspects])
+    def others(rows):
+        return [row for row in rows if row.subject.aspect not in aspects]
+
+    change = saved.result and dataclasses.replace(saved.result.change, rows=others(saved.result.change.rows))
+    return with_result(saved._replace(rows=others(saved.rows)), change=change)
+
+
+def without_quotes(saved):
+    """The rows of `skew` quote the exception of each failed request."""
+    rows = saved.result.change.rows if saved.result else ()
+    rows = [structs.replace(row, example=structs.replace(row.example, exception="")) for row in rows]
+    return with_result(saved, change=saved.result and dataclasses.replace(saved.result.change, rows=rows))
 
 
 def without_responses(saved):
@@ -64,7 +75,7 @@ def without_tasks(saved):
     services = (
         [([], dataclasses.replace(facts, **unknown)) for _, facts in saved.losses.services] if saved.losses else []
     )
-    service = saved.result and dataclasses.replace(saved.result.service, hidden_losses=())
+    service = saved.result and saved.result.service and dataclasses.replace(saved.result.service, hidden_losses=())
     return with_audits(with_result(with_losses(saved, services=services), service=service), downtime=None)
 
 
@@ -90,7 +101,9 @@ def without_stops(saved):
 def without_errors(saved):
     services = saved.result and saved.result.audits.services
     failures = [structs.replace(each, line="", lack_of_memory="") for each in services.failures] if services else []
-    saved = with_audit(without_rows(saved, Aspect.LOG), "services", exceptions=(), failures=tuple(failures))
+    saved = with_audit(
+        without_quotes(without_rows(saved, Aspect.LOG)), "services", exceptions=(), failures=tuple(failures)
+    )
     return with_audit(with_migrations(saved, log=(), lack_of_memory=""), "release", refusals=())
 
 
@@ -100,7 +113,7 @@ WITHOUT = {
     Source.FAULTS: without_faults,
     Source.EXITS: without_exits,
     Source.STOPS: without_stops,
-    Source.STATES: lambda saved: with_audits(saved._replace(rows=[]), sweeps=None),
+    Source.STATES: lambda saved: with_audits(saved._replace(rows=[]), sweeps=None, skew=None, replay=None),
     Source.EXPERIMENTS: lambda saved: saved._replace(investigation=NO_INVESTIGATION),
     Source.DATABASES: lambda saved: with_audits(without_rows(saved, Aspect.TABLE), schema=None),
     Source.ERRORS: without_errors,
