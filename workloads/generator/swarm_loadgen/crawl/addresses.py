@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
-from urllib.parse import parse_qsl, unquote, urljoin, urlsplit
+from urllib.parse import parse_qsl, unquote, urlencode, urljoin, urlsplit
 
 from swarm_loadgen.ids import is_id, is_token, path_without_ids
 from swarm_loadgen.markers import MARKER
@@ -84,6 +84,10 @@ def target_of(url: str) -> str:
 def is_plain(target: str) -> bool:
     """Whether an address has no query, no parameter and nothing that may be a token."""
     return not re.search(r"[?;=&]", text := unquote(target)) and not any(map(is_token, re.split(r"[/.:,]", text)))
+
+
+def with_query(url: str, pairs: list[tuple[str, str]]) -> str:
+    return f"{url.partition('#')[0].partition('?')[0]}?{urlencode(pairs)}"
 
 
 def query_names(url: str) -> tuple[str, ...]:

@@ -250,12 +250,9 @@ class _Crawl:
                 self._note(form.key, self._submit(form))
 
     def _submit(self, form: Form) -> Reply:
-        pairs = form.filled(typed_marker(secrets.choice), date.today())
-        uploads = {field.name for field in form.control.fields if field.type == "file"}
-        parts = [(name, (f"{value}.txt" if name in uploads else None, value)) for name, value in pairs]
-        body = {"files": parts} if form.is_multipart else {"data": pairs}
-        headers = {"Referer": form.page, "Origin": self._client.origin}
-        return self._send("POST", form.target, form.key, headers=headers, **body)
+        body, media_type = form.encoded(typed_marker(secrets.choice), date.today())
+        headers = {"Referer": form.page, "Origin": self._client.origin, "Content-Type": media_type}
+        return self._send("POST", form.target, form.key, headers=headers, data=body)
 
     def _send(self, method: str, url: str, route: str, **keywords: Any) -> Reply:
         factor = self._order.limit_factor

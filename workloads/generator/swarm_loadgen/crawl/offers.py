@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import functools
+import heapq
+import itertools
 import json
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import date
-from typing import Any, NamedTuple
-from urllib.parse import urlencode
+from typing import Any, NamedTuple, TypeVar
 
 from swarm_loadgen.crawl import addresses, openapi
 from swarm_loadgen.crawl.danger import is_dangerous_link
@@ -19,6 +20,11 @@ _TRIES_PER_ROUTE = 3
 _ROUTES_PER_FOLDER = 30
 """Further links in one folder are probably articles with names for ids."""
 _MAX_LINKS = 5000
+_MAX_LINKS_OF_PAGE = 10_000
+_MAX_ALIKE = 500
+"""The most URLs of a route, and routes of a folder, so that one long list leaves room for the rest of the site."""
+_ITEMS_PER_PAUSE = 100
+_Item = TypeVar("_Item")
 _is_dangerous = functools.lru_cache(_MAX_LINKS)(is_dangerous_link)
 
 
@@ -44,7 +50,11 @@ class Offers:
         self._origin = origin
         self._known = known
         self._pause = pause
-        self._waiting: dict[str, list[Link]] = {}
+        self._document_url = origin
+        self._waiting: list[tuple[tuple[int, int], int, Link]] = []
+        """A heap, by the rank that a link last had, and then by the order of the offers."""
+        self._offered_urls = Counter[str]()
+        self._offered_routes = Counter[str]()
         self._requested: set[str] = set()
         self._tries = Counter[str]()
         self._of_folders = Counter[str]()
@@ -56,22 +66,31 @@ class Offers:
             self._learn_json(url, body)
         if "html" not in media_type and "xml" not in media_type:
             return []
-        links, forms = read_page(body.decode(errors="replace"), url, self._pause)
-        forms = [form for form in forms if not form.is_dangerous]
-        for form in (form for form in forms if form.control.method == "GET"):
-            links.append(PageLink(f"{form.target.partition('?')[0]}?{urlencode(form.filled('a', today))}"))
-        self.add(links)
+        links, found = read_page(body.decode(errors="replace"), url, self._pause)
+        self.add(itertools.islice(links, _MAX_LINKS_OF_PAGE))
+        forms = [form for form in self._paced(found) if not form.is_dangerous]
+        searches = (form for form in forms if form.control.method == "GET")
+        self.add(PageLink(addresses.with_query(form.target, form.filled("a", today))) for form in searches)
         return [form for form in forms if form.control.method == "POST"]
 
     def add(self, links: Iterable[PageLink], route: str = "") -> None:
-        for link in links:
+        for link in self._paced(links):
+            if len(self.links) >= _MAX_LINKS:
+                return
             url = addresses.page_address(link.url.partition("#")[0], self._origin)
-            if url and url not in self.links and len(self.links) < _MAX_LINKS and not _is_dangerous(link):
-                found = self.links[url] = Link.of(url, route)
-                self._waiting.setdefault(found.route, []).append(found)
+            if not url or url in self.links:
+                continue
+            found = Link.of(url, route)
+            is_new = not self._offered_urls[found.route]
+            alike = self._offered_routes[found.folder] if is_new else self._offered_urls[found.route]
+            if (alike < _MAX_ALIKE or url in self._declared) and not _is_dangerous(link):
+                self.links[url] = found
+                self._offered_urls[found.route] += 1
+                self._offered_routes[found.folder] += is_new
+                heapq.heappush(self._waiting, (self._rank(found), len(self.links), found))
 
     def add_operations(self, *, guesses: bool) -> None:
-        for url, route in openapi.reads(self.document or {}, self._origin, self._known, guesses=guesses):
+        for url, route in openapi.reads(self.document or {}, self._document_url, self._known, guesses=guesses):
             self._declared.add(url)
             self.add([PageLink(url)], route)
 
@@ -82,17 +101,26 @@ class Offers:
 
     def take(self, left_out: Collection[str]) -> Link | None:
         """Return a link of the least tried route in the least tried folder, except for the routes `left_out`."""
-        self._waiting = {route: links for route, links in self._waiting.items() if route not in left_out}
-        while due := [links[0] for links in self._waiting.values() if links]:
-            link = min(due, key=lambda link: (self._tries[link.route], self._of_folders[link.folder]))
-            self._waiting[link.route].pop(0)
-            tries = self._tries[link.route]
-            has_room = tries or link.url in self._declared or self._of_folders[link.folder] < _ROUTES_PER_FOLDER
-            if tries >= _TRIES_PER_ROUTE or not has_room:
-                del self._waiting[link.route]
-            elif link.url not in self._requested:
+        while self._waiting:
+            earlier, order, link = heapq.heappop(self._waiting)
+            tries, of_folder = rank = self._rank(link)
+            has_room = tries or link.url in self._declared or of_folder < _ROUTES_PER_FOLDER
+            if link.route in left_out or link.url in self._requested or tries >= _TRIES_PER_ROUTE or not has_room:
+                continue
+            if rank == earlier:  # ranks only grow, so no other link can have a lower one
                 return link
+            heapq.heappush(self._waiting, (rank, order, link))
         return None
+
+    def _rank(self, link: Link) -> tuple[int, int]:
+        return self._tries[link.route], self._of_folders[link.folder]
+
+    def _paced(self, items: Iterable[_Item]) -> Iterator[_Item]:
+        """The load shares this process, and must not wait for a long page."""
+        for count, item in enumerate(items, 1):
+            if count % _ITEMS_PER_PAUSE == 0:
+                self._pause()
+            yield item
 
     def _learn_json(self, url: str, body: bytes) -> None:
         try:
@@ -101,5 +129,6 @@ class Offers:
             return
         if openapi.is_document(content):
             self.document = content
+            self._document_url = self._origin + addresses.target_of(url)
         else:
             self.add(map(PageLink, self._known.learn(url, content)))

@@ -17,6 +17,7 @@ DOCUMENTS = (
     "v3/api-docs",
     "swagger/v1/swagger.json",
     "api-json",
+    "openapi/v1.json",
 )
 _WRAPPERS = ("", "data", "results", "items", "content")
 _PARAMETER = re.compile(r"([\w-]*)/\{([^}]+)\}")
@@ -65,15 +66,15 @@ class KnownValues:
         return [value for key in keys for value in self._values.get(key, ())][:_CANDIDATES]
 
 
-def reads(document: Any, origin: str, known: KnownValues, *, guesses: bool) -> Iterator[tuple[str, str]]:
-    """Yield URLs with their routes. With `guesses`, a parameter without any known value is 1."""
-    servers = document.get("servers")
-    base = _object(servers, 0).get("url") or document.get("basePath") or ""
-    prefix = target_of(absolute(origin, str(base))).rstrip("/")
+def reads(document: Any, url: str, known: KnownValues, *, guesses: bool) -> Iterator[tuple[str, str]]:
+    """Yield URLs on the host of the document's `url`, with their routes. With `guesses`, an unknown parameter is 1."""
+    origin = absolute(url, "/").rstrip("/")
     for path in _object(document, "paths"):
         item = _object(document["paths"], path)
         if "get" not in item or not path.startswith("/"):
             continue
+        servers = _object(item, "get").get("servers") or item.get("servers") or document.get("servers")
+        prefix = _prefix(_object(servers, 0), document, url)
         listed = (each.get("parameters") for each in (item, _object(item, "get")))
         parameters = [_resolved(document, each) for own in listed if isinstance(own, list) for each in own]
         required = {str(each.get("name")): each for each in parameters if each.get("required")}
@@ -92,10 +93,22 @@ def reads(document: Any, origin: str, known: KnownValues, *, guesses: bool) -> I
             yield f"{origin}{prefix}{target}?{query}".removesuffix("?"), prefix + _PARAMETER.sub(r"\1/{id}", path)
 
 
+def _prefix(server: dict[str, Any], document: Any, url: str) -> str:
+    """Return only the path of a server, because its host may be that of production."""
+    address = str(server.get("url") or absolute(url, "/" + str(document.get("basePath") or "").lstrip("/")))
+    for name in _object(server, "variables"):
+        address = address.replace(f"{{{name}}}", str(_object(server["variables"], name).get("default", "")))
+    return target_of(absolute(url, address)).rstrip("/")
+
+
 def _examples(document: Any, parameter: dict[str, Any]) -> Iterator[object]:
     for holder in (parameter, _resolved(document, parameter.get("schema"))):
-        listed = holder["enum"][:1] if isinstance(holder.get("enum"), list) else []
-        yield from (each for each in (holder.get("example"), holder.get("default"), *listed) if each is not None)
+        named = [_resolved(document, each).get("value") for each in _object(holder, "examples").values()]
+        listed = [
+            each for name in ("examples", "enum") if isinstance(holder.get(name), list) for each in holder[name][:1]
+        ]
+        found = (holder.get("example"), *named, holder.get("default"), holder.get("const"), *listed)
+        yield from (each for each in found if each is not None)
 
 
 def _resolved(document: Any, part: object) -> dict[str, Any]:

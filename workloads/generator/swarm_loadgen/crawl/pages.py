@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
+from typing import NamedTuple
 from urllib.parse import urlencode
+
+from urllib3 import encode_multipart_formdata
 
 from swarm_loadgen.crawl.addresses import absolute, route_of, without_ids
 from swarm_loadgen.crawl.danger import is_dangerous_control, is_dangerous_operation
@@ -19,10 +23,19 @@ _IN_TEXT = re.compile(r"""https?://[\w.:-]+/[\w/.?=&%~-]*(?<!\.)|(?<=["'])/\w[\w
 _ADDRESS_ATTRIBUTES = ("data-", "hx-get", "src")
 _LAYOUT = re.compile(r"\bblock(?!\S)")
 """Ends classes such as `btn-block`, which block nobody."""
-_CHOICES = ("select", "radio", "checkbox")
+_CONTROLS = ("input", "button", "select", "textarea")
+_SUBMITTERS = ("submit", "image")
+_NEWLINE = re.compile(r"\r\n?|\n")
+_OPTION_WORD = re.compile(r"\S+", re.ASCII)
 _ENDS_A_RECORD = phrases("cancel|close|reject|decline|void|discard")
 """The load may still need that record."""
 _MAX_TAGS_OF_LABEL = 12
+
+
+class _Control(NamedTuple):
+    position: int
+    kind: str
+    is_disabled: bool
 
 
 @dataclasses.dataclass(frozen=True)
@@ -32,7 +45,9 @@ class Form:
     """Its first submit button, with the fields that a user can edit."""
     fixed: tuple[tuple[str, str], ...]
     """The hidden fields, and the button's own value."""
-    is_multipart: bool
+    untouched: dict[int, list[tuple[str, str]]]
+    """What a browser submits if the user changes nothing, by the index of each control, in the page's order."""
+    encoding: str
 
     @property
     def target(self) -> str:
@@ -55,25 +70,38 @@ class Form:
         fields = self.control.fields
         is_edit = any(field.value for field in fields if field.type in ("text", "email", "textarea"))
         typed = entries(fields, marker, today, "", only_required=is_edit)
-        pairs = [(field, typed.get(field.index, field.value)) for field in fields]
-        sent = [(field.name, value) for field, value in pairs if value or field.type not in (*_CHOICES, "file")]
-        return [*self.fixed, *sent]
+        changed = {field.index: [(field.name, typed[field.index])] for field in fields if field.index in typed}
+        pairs = itertools.chain.from_iterable((self.untouched | changed).values())
+        return [(name, _NEWLINE.sub("\r\n", value)) for name, value in pairs]
+
+    def encoded(self, marker: str, today: date) -> tuple[bytes, str]:
+        """Return the body to post, and its media type."""
+        pairs = self.filled(marker, today)
+        if self.encoding == "multipart/form-data":
+            uploads = {field.name for field in self.control.fields if field.type == "file"}
+            parts = [(name, (value and f"{value}.txt", value) if name in uploads else value) for name, value in pairs]
+            return encode_multipart_formdata(parts)
+        if self.encoding == "text/plain":
+            return "".join(f"{name}={value}\r\n" for name, value in pairs).encode(), self.encoding
+        return urlencode(pairs).encode(), "application/x-www-form-urlencoded"
 
 
-def read_page(text: str, url: str, pause: Callable[[], object]) -> tuple[list[PageLink], list[Form]]:
-    """For `pause`, see `tags_of`."""
+def read_page(text: str, url: str, pause: Callable[[], object]) -> tuple[Iterator[PageLink], Iterator[Form]]:
+    """The links and the forms are lazy, because a page can have very many. For `pause`, see `tags_of`."""
     tags = list(tags_of(text, pause))
-    links = []
-    forms = []
+    bases = (tag.attributes["href"] for tag in tags if tag.name == "base" and "href" in tag.attributes)
+    base = absolute(url, next(bases, "")) or url
+    forms = (_form(url, base, form, tags, controls) for form, controls in _controls_of_forms(tags).items())
+    return _links(tags, base), forms
+
+
+def _links(tags: Sequence[Tag], base: str) -> Iterator[PageLink]:
     for index, tag in enumerate(tags):
         addresses = _IN_TEXT.findall(tag.text) if "/" in tag.text else []
-        links += [PageLink(absolute(url, address)) for address in addresses]
-        for name, value in tag.attributes.items():
+        yield from (PageLink(absolute(base, address)) for address in addresses)
+        for name, value in tag.attributes.items() if tag.name != "base" else ():
             if name == "href" or (name.startswith(_ADDRESS_ATTRIBUTES) and value.startswith(("/", "?", "http"))):
-                links.append(PageLink(absolute(url, value), *_label_and_hints(tags, index)))
-        if tag.name == "form":
-            forms.append(_form(url, tag, list(_inside(tags, index, len(tags)))))
-    return links, forms
+                yield PageLink(absolute(base, value), *_label_and_hints(tags, index))
 
 
 def _inside(tags: Sequence[Tag], index: int, limit: int) -> Iterator[Tag]:
@@ -90,61 +118,138 @@ def _label_and_hints(tags: Sequence[Tag], index: int) -> tuple[str, str]:
     return " ".join(tag.text.strip() for tag in own)[:80], _LAYOUT.sub("", " ".join(hints)[:400])
 
 
-def _form(page: str, form: Tag, tags: Sequence[Tag]) -> Form:
-    fields: list[FormField] = []
-    fixed = []
-    buttons = []
+def _controls_of_forms(tags: Sequence[Tag]) -> dict[Tag, list[_Control]]:
+    """A control belongs to the form that it names, or else to the one around it."""
+    by_id = {tag.attributes["id"]: tag for tag in reversed(tags) if "id" in tag.attributes}
+    forms: dict[Tag, list[_Control]] = {}
+    first_legends: dict[Tag, Tag] = {}
+    path: list[Tag] = []
     for index, tag in enumerate(tags):
-        own = tag.attributes
-        if tag.name not in ("input", "button", "select", "textarea") or "disabled" in own:
+        if tag.name.startswith("/"):
+            del path[-1:]
             continue
-        kind = own.get("type", {"input": "text", "button": "submit"}.get(tag.name, tag.name)).lower()
-        if kind == "submit":
-            buttons.append(index)
-        elif kind == "hidden" and "name" in own:
-            fixed.append((own["name"], own.get("value", "")))
-        elif kind not in ("button", "reset", "image") and "name" in own:
-            fields.append(_field(tags, index, kind))
-    button = tags[buttons[0]].attributes if buttons else {}
-    label, hints = _label_and_hints(tags, buttons[0]) if buttons else ("", "")
-    action = button.get("formaction") or form.attributes.get("action")
+        path.append(tag)
+        if tag.name == "legend":
+            first_legends.setdefault(path[-2], tag)
+        if tag.name not in ("form", *_CONTROLS) or any(each.name == "template" for each in path):
+            continue
+        around = next((each for each in reversed(path) if each.name == "form"), None)
+        owner = by_id.get(tag.attributes["form"]) if "form" in tag.attributes else around
+        if tag.name == "form":
+            forms.setdefault(tag, [])
+        elif owner and owner.name == "form":
+            fieldsets = (each for each in path if each.name == "fieldset" and first_legends.get(each) not in path)
+            is_disabled = any("disabled" in each.attributes for each in (tag, *fieldsets))
+            forms.setdefault(owner, []).append(_Control(index, _kind(tag), is_disabled))
+    return forms
+
+
+def _kind(control: Tag) -> str:
+    stated = control.attributes.get("type", "").lower()
+    if control.name == "button":
+        return stated if stated in ("button", "reset") else "submit"
+    return (stated or "text") if control.name == "input" else control.name
+
+
+def _form(page: str, base: str, form: Tag, tags: Sequence[Tag], controls: Sequence[_Control]) -> Form:
+    # A script may enable the only button, which still says what the form does.
+    buttons = (each for each in controls if each.kind in _SUBMITTERS)
+    submitter = min(buttons, key=lambda each: each.is_disabled, default=None)
+    fields = []
+    fixed = []
+    untouched = {}
+    for each in _successful(tags, controls, submitter):
+        name = tags[each.position].attributes.get("name", "")
+        values = _values(tags, each)
+        untouched[each.position] = [(name, value) for value in values]
+        if each.kind == "image":
+            untouched[each.position] = [(f"{name}.{axis}" if name else axis, "0") for axis in "xy"]
+        elif each.kind in ("hidden", "submit"):
+            fixed += untouched[each.position]
+        else:
+            fields.append(_field(tags, each, values))
+    button = tags[submitter.position].attributes if submitter else {}
+    label, hints = _label_and_hints(tags, submitter.position) if submitter else ("", "")
+    action, method, encoding = (
+        button.get(f"form{name}", form.attributes.get(name, "")) for name in ("action", "method", "enctype")
+    )
+    is_locked = submitter and submitter.is_disabled and not fields
     control = PageControl(
         label=label or button.get("value", ""),
         hints=hints,
-        target=absolute(page, action) if action else "",
-        method=form.attributes.get("method", "GET").upper(),
-        fields=tuple(_one_of_each_radio_group(fields)),
+        target=absolute(base, action) if action else "",
+        method="" if is_locked else method.upper() or "GET",
+        fields=tuple(fields),
     )
-    fixed += [(button["name"], button.get("value", ""))] if "name" in button else []
-    return Form(page, control, tuple(fixed), "multipart" in form.attributes.get("enctype", ""))
+    return Form(page, control, tuple(fixed), untouched, encoding.lower())
 
 
-def _field(tags: Sequence[Tag], index: int, kind: str) -> FormField:
-    own = tags[index].attributes
-    value = tags[index].text.strip() if kind == "textarea" else own.get("value", "")
-    choices = [tag for tag in _inside(tags, index, len(tags)) if tag.name == "option"] if kind == "select" else []
-    choices = [tags[index]] if kind in ("radio", "checkbox") else choices
-    options = [(tag.attributes.get("value", tag.text.strip() if kind == "select" else "on"), tag) for tag in choices]
-    if kind in _CHOICES:
-        chosen = [option for option, tag in options if {"selected", "checked"} & tag.attributes.keys()]
-        value = next(iter(chosen or [option for option, _ in options if kind == "select"]), "")
-    is_scripted = kind == "select" and not options  # a script would add its choices
+def _successful(tags: Sequence[Tag], controls: Sequence[_Control], submitter: _Control | None) -> Iterator[_Control]:
+    """Yield the controls that can be submitted. Of a radio group, that is the last checked one, or else the first."""
+    names = {each: tags[each.position].attributes.get("name") for each in controls}
+    radios = [each for each in controls if each.kind == "radio"]
+    chosen = {names[each]: each for each in reversed(radios) if not each.is_disabled}
+    chosen |= {names[each]: each for each in radios if "checked" in tags[each.position].attributes}
+    for each, name in names.items():
+        is_unused = each.kind in ("button", "reset", *_SUBMITTERS) and each is not submitter
+        is_passed_over = each.kind == "radio" and each is not chosen.get(name)
+        if (name or each.kind == "image") and not (each.is_disabled or is_unused or is_passed_over):
+            yield each
+
+
+def _values(tags: Sequence[Tag], control: _Control) -> list[str]:
+    """Return what a browser submits for a control that the user has not changed."""
+    tag = tags[control.position]
+    own = tag.attributes
+    if control.kind == "select":
+        options = _options(tags, control.position)
+        selected = [option for option in options if "selected" in option.attributes]
+        if "multiple" not in own:
+            is_drop_down = own.get("size", "") in ("", "0", "1")
+            selected = selected[-1:] or [option for option, on in options.items() if on and is_drop_down][:1]
+        return [_choice_value(option) for option in selected if options[option]]
+    if control.kind in ("radio", "checkbox"):
+        return [_choice_value(tag)] if "checked" in own else []
+    if control.kind == "textarea":
+        return [tag.text.removeprefix("\n")]
+    value = "" if control.kind == "file" else own.get("value", "")
+    return [value if control.kind in ("hidden", "submit") else _NEWLINE.sub("", value)]
+
+
+def _options(tags: Sequence[Tag], select: int) -> dict[Tag, bool]:
+    """Return whether each option is enabled."""
+    options = {}
+    is_group_disabled = False
+    for tag in _inside(tags, select, len(tags)):
+        if tag.name in ("optgroup", "/optgroup"):
+            is_group_disabled = "disabled" in tag.attributes
+        elif tag.name == "option":
+            options[tag] = not is_group_disabled and "disabled" not in tag.attributes
+    return options
+
+
+def _choice_value(tag: Tag) -> str:
+    return tag.attributes.get("value", " ".join(_OPTION_WORD.findall(tag.text)) if tag.name == "option" else "on")
+
+
+def _field(tags: Sequence[Tag], control: _Control, values: Sequence[str]) -> FormField:
+    tag = tags[control.position]
+    own = tag.attributes
+    choices = _options(tags, control.position) if control.kind == "select" else {}
+    choices = {tag: True} if control.kind in ("radio", "checkbox") else choices
+    is_scripted = control.kind == "select" and not choices and "multiple" not in own  # a script would add its choices
+    if "multiple" in own and "required" not in own:
+        choices = {}  # an empty selection is valid, and a further choice could grant or attach something
     length = own.get("maxlength", "")
     return FormField(
-        index=index,
-        type="text" if is_scripted else kind,
+        index=control.position,
+        type="text" if is_scripted else control.kind,
         name=own["name"],
         hints=f"{own.get('placeholder', '')} {own.get('id', '')}",
-        value=value,
+        value="".join(values).strip(),
         is_required=is_scripted or "required" in own,
-        options=tuple((option, tag.text) for option, tag in options),
+        options=tuple((_choice_value(choice), choice.text) for choice, is_enabled in choices.items() if is_enabled),
         min=own.get("min", ""),
         max=own.get("max", ""),
         max_length=int(length) if length.isdecimal() else -1,
     )
-
-
-def _one_of_each_radio_group(fields: Sequence[FormField]) -> Iterator[FormField]:
-    chosen = {field.name: field for field in reversed(fields) if field.type == "radio"}
-    chosen |= {field.name: field for field in fields if field.type == "radio" and field.value}
-    return (field for field in fields if field.type != "radio" or chosen[field.name] is field)

@@ -10,7 +10,7 @@ SITE = "http://shop.test"
 def urls(paths, *, guesses=False, **document):
     known = KnownValues()
     list(known.learn(f"{SITE}/api/categories/", {"results": [{"id": 5, "slug": "a/b", "owner": {"id": 9}}]}))
-    found = reads({"paths": paths, **document}, SITE, known, guesses=guesses)
+    found = reads({"paths": paths, **document}, f"{SITE}/docs/v1/openapi.json", known, guesses=guesses)
     return list(dict.fromkeys(url.removeprefix(SITE) for url, _ in found))
 
 
@@ -38,6 +38,46 @@ def test_a_required_query_and_the_prefix_come_from_the_document_but_not_its_host
     assert urls(paths, shared={"kind": parameter}, servers=[{"url": "https://other.test/v2"}]) == [
         "/v2/orders?kind=open"
     ]
+
+
+@pytest.mark.parametrize(
+    ("document", "prefix"),
+    [
+        ({}, ""),
+        ({"basePath": "/v2"}, "/v2"),
+        ({"basePath": "v2/"}, "/v2"),
+        ({"servers": [{"url": "."}]}, "/docs/v1"),
+        ({"servers": [{"url": "../api"}]}, "/docs/api"),
+        ({"servers": [{"url": "//other.test"}]}, ""),
+        ({"servers": [{"url": "/{v}/{v}", "variables": {"v": {"default": 2}}}]}, "/2/2"),
+        ({"servers": [{"url": "{root}/v1", "variables": {"root": {"default": "https://other.test/a"}}}]}, "/a/v1"),
+        ({"servers": [{"url": "/v1{x}", "variables": {"x": None}}]}, "/v1"),
+    ],
+)
+def test_a_server_gives_only_its_path(document, prefix):
+    assert urls({"/orders": {"get": {}}}, **document) == [f"{prefix}/orders"]
+
+
+def test_a_path_and_an_operation_may_have_their_own_servers():
+    own = {"servers": [{"url": "/path"}]}
+    paths = {"/a": {"get": {}, **own}, "/b": {"get": {"servers": [{"url": "/operation"}]}, **own}}
+
+    assert urls(paths, servers=[{"url": "/all"}]) == ["/path/a", "/operation/b"]
+
+
+@pytest.mark.parametrize(
+    "stated",
+    [
+        {"schema": {"examples": ["shoes", "hats"]}},
+        {"schema": {"const": "shoes"}},
+        {"examples": {"remote": {"externalValue": "https://other.test/"}, "usual": {"value": "shoes"}}},
+        {"examples": {"usual": {"$ref": "#/shared"}}},
+    ],
+)
+def test_a_parameter_gets_its_example(stated):
+    get = {"parameters": [{"name": "q", "in": "query", "required": True, **stated}]}
+
+    assert urls({"/search": {"get": get}}, shared={"value": "shoes"}) == ["/search?q=shoes"]
 
 
 def test_a_malformed_document_yields_what_it_can():

@@ -1,5 +1,7 @@
 """What a page offers, and what is typed into its forms."""
 
+import itertools
+import json
 from datetime import date
 
 import pytest
@@ -25,6 +27,10 @@ def offered(page):
         ('<form action="/search"><input name="q"></form>', ["/search?q=a"]),
         ('<a href="//other.test/">x</a><a href="http://shop.test.other.test/">x</a><a href="http://[">x</a>', []),
         ('<a href="/bye"><i></i>Sign out</a><a href="/7" data-method="delete">x</a><a href="/logout">x</a>', []),
+        ('<a href="a">x</a><base target="_top"><base href="../app/"><base href="/other/">', ["/app/a"]),
+        ('<base href="//other.test/"><a href="/a">x</a><form action="b"></form>', []),
+        ('<base href="http://["><a href="a">x</a>', ["/notes/a"]),
+        ('<form action="/search#results" method=""><input name="q"></form>', ["/search?q=a"]),
         ('<a href="/logo.png">x</a><a href="mailto:a@shop.test">x</a>', []),
     ],
 )
@@ -82,3 +88,50 @@ def test_new_routes_come_first_and_a_folder_of_articles_ends():
 
     assert taken[:2] == ["/notes/0", "/wiki/a"]
     assert taken[31:] == ["/notes/1", "/notes/2"]
+
+
+def test_a_long_list_leaves_room_for_the_rest_of_the_site():
+    rows = "".join(f'<a href="/notes/{number}">x</a>' for number in range(3000))
+    names = ("".join(letters) for letters in itertools.product("ghijklmnopqrst", repeat=3))
+    articles = "".join(f'<a href="/wiki/{name}">x</a>' for name in names)
+
+    links = offered(f'{rows}{articles}<a href="/notes/new">x</a><a href="/cart">x</a>')[0]
+
+    assert len(links) == 1002
+    assert links[-2:] == ["/notes/new", "/cart"]
+
+
+@pytest.mark.parametrize("item", ['<a href="/">', "<form></form>"])
+def test_the_load_can_run_while_the_links_and_forms_of_a_long_page_are_read(item):
+    pauses = []
+
+    Offers(SITE, KnownValues(), lambda: pauses.append(1)).learn(SITE, "text/html", item.encode() * 2000, TODAY)
+
+    assert len(pauses) >= 20
+
+
+def test_taking_every_link_takes_linear_work():
+    """The crawler takes one link after another, without a pause, if the user has excluded them."""
+
+    class NothingLeftOut(set):
+        lookups = 0
+
+        def __contains__(self, route):
+            self.lookups += 1
+            return False
+
+    offers = offered("".join(f'<a href="/admin/{"x" * length}">x</a>' for length in range(1, 401)))[2]
+    left_out = NothingLeftOut()
+
+    assert len(list(iter(lambda: offers.take(left_out), None))) == 400
+    assert left_out.lookups == 400
+
+
+def test_the_server_of_a_document_is_relative_to_its_address():
+    document = {"openapi": "3.1.0", "servers": [{"url": "."}], "paths": {"/orders": {"get": {}}}}
+    offers = offered("")[2]
+
+    offers.learn(f"{SITE}/v1/openapi.json", "application/json", json.dumps(document).encode(), TODAY)
+    offers.add_operations(guesses=False)
+
+    assert list(offers.links) == [f"{SITE}/v1/orders"]
