@@ -91,6 +91,7 @@ class ResponseBaseline:
         self.common_keys = _common_keys(records)
         self.error_keys = {key for shape in shapes for key in _error_keys(shape.keys or ())}
         self.constant_types = _constant_types(shapes)
+        self.nullable = {key for shape in shapes for key in shape.nullable}
 
     @functools.cached_property
     def was_signed_out(self) -> bool:
@@ -229,10 +230,14 @@ def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
         return None
     keys = frozenset(shape.keys)
     types = baseline.constant_types
-    gone = baseline.common_keys - keys - baseline.error_keys
+    absent = (
+        baseline.common_keys - keys - _inside_nulls(baseline.common_keys, keys, baseline.nullable.union(shape.nullable))
+    )
+    gone = absent - baseline.error_keys
     if errors := _error_keys(shape.keys) - baseline.error_keys:
         # Next to complete data, an error key may be only a warning.
-        has_null = any(kind == "-" and types.get(key) in TYPES for key, kind in shape.types_by_key.items())
+        unknown = {key for key, kind in shape.types_by_key.items() if kind == "-"} - baseline.nullable
+        has_null = any(types.get(key) in TYPES for key in unknown)
         if has_null or any("*" not in key for key in gone):
             return Difference(DifferenceCode.ERROR_WITHOUT_DATA, (_outermost(errors),), ERROR_PAGE)
     if missing := {key for key in gone if not _depends_on_data(key, keys)}:
@@ -240,7 +245,7 @@ def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if errors:
         return Difference(DifferenceCode.ERROR_KEYS, (_outermost(errors),))
     # A new version that cannot find the old one's data responds successfully, with empty lists.
-    lists = {key.partition("[]")[0] for key in baseline.common_keys - keys if "[]" in key}
+    lists = {key.partition("[]")[0] for key in absent if "[]" in key}
     if empty := sorted(key for key in lists if _is_empty_list(key, keys)):
         return Difference(DifferenceCode.EMPTY_LIST, (f'"{empty[0]}"' if empty[0] else "its JSON",))
     # A client that expects a number fails on a string.
@@ -253,6 +258,13 @@ def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
 @functools.lru_cache(maxsize=256)
 def _error_keys(keys: tuple[str, ...]) -> frozenset[str]:
     return frozenset(key for key in keys if key.rpartition(".")[2].lower() in patterns.ERROR_MEMBERS)
+
+
+def _inside_nulls(usual: Collection[str], keys: Collection[str], nullable: Collection[str]) -> set[str]:
+    """Return the usual keys that are absent only because their object or list is null, as it may be."""
+    prefixes = [(f"{key}.", f"{key}[]") for key in nullable if key in keys]
+    empty = [prefix for prefix in prefixes if not any(key.startswith(prefix) for key in keys)]
+    return {key for key in usual if any(map(key.startswith, empty))}
 
 
 def _depends_on_data(key: str, keys: Collection[str]) -> bool:

@@ -7,7 +7,7 @@ import functools
 import itertools
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from swarm_loadgen.masking import Mask
@@ -18,6 +18,7 @@ from swarm_loadgen.server_text import keyed_hash, safe_name
 _MAX_KEYS = 200
 _MAX_MEMBERS = 5000
 _MAX_ITEMS = 5  # the items of a list are usually alike
+_MAX_SCANNED_ITEMS = 100  # except for their nulls
 _MAX_ROWS = 50
 _MAX_DEPTH = 4
 _MIN_TABLE_ROWS = 4
@@ -78,14 +79,19 @@ def json_shape(document: Any, mask: Mask) -> tuple[Shape, str]:
     session = next(flags, None)
     shape = Shape(failure=_reported_failure(top_level), signed_in=session is True, signed_out=session is False)
     members: dict[str, list[Any]] = defaultdict(list)
-    for count, (path, member) in enumerate(_members(document, "", _MAX_DEPTH, mask)):
+    for count, (path, member) in enumerate(_members(document, "", _MAX_DEPTH, mask, _first_items)):
         members[path].append(member)
         if len(members) > _MAX_KEYS or count > _MAX_MEMBERS:
             return shape, ""
     keys = tuple(sorted(members))
-    types = "".join(_type_of(members[key]) for key in keys)
+    has_more = any(
+        isinstance(each, list) and len(each) > _MAX_ITEMS for each in itertools.chain([document], *members.values())
+    )
+    scanned = _scan_for_nulls(document, mask) if has_more else members
+    types = "".join(_type_of([each for each in members[key] if each is not None] or scanned[key]) for key in keys)
+    nullable = tuple(key for key in keys if None in scanned[key] and any(each is not None for each in scanned[key]))
     values = ",".join(_value_of(key, members[key]) for key in keys)
-    return dataclasses.replace(shape, keys=keys, types=types), values if values.strip(",") else ""
+    return dataclasses.replace(shape, keys=keys, types=types, nullable=nullable), values if values.strip(",") else ""
 
 
 def error_message(value: Any) -> str:
@@ -150,8 +156,32 @@ def _is_volatile(value: Any) -> bool:
     return isinstance(value, (int, float)) and (low < value < high or low * 1000 < value < high * 1000)
 
 
-def _members(value: Any, prefix: str, depth: int, mask: Mask) -> Iterator[tuple[str, Any]]:
-    """Yield all members with their paths."""
+def _scan_for_nulls(document: Any, mask: Mask) -> dict[str, list[Any]]:
+    members = defaultdict(list)
+    for path, member in itertools.islice(_members(document, "", _MAX_DEPTH, mask, _unlike_in_nulls), _MAX_MEMBERS):
+        members[path].append(member)
+    return members
+
+
+def _first_items(items: list[Any]) -> Iterable[Any]:
+    return items[:_MAX_ITEMS]
+
+
+def _unlike_in_nulls(items: list[Any]) -> Iterable[Any]:
+    """Return one item for each combination of null members."""
+    return {_nulls_in(item): item for item in items[:_MAX_SCANNED_ITEMS]}.values()
+
+
+def _nulls_in(value: Any) -> object:
+    if isinstance(value, dict):
+        return tuple(value), tuple(map(_nulls_in, value.values()))
+    return frozenset(map(_nulls_in, value[:_MAX_ITEMS])) if isinstance(value, list) else value is None
+
+
+def _members(
+    value: Any, prefix: str, depth: int, mask: Mask, sample: Callable[[list[Any]], Iterable[Any]]
+) -> Iterator[tuple[str, Any]]:
+    """Yield the members with their paths. `sample` chooses among the items of each list."""
     if not depth:
         return
     if isinstance(value, dict):
@@ -168,10 +198,10 @@ def _members(value: Any, prefix: str, depth: int, mask: Mask) -> Iterator[tuple[
                 shown = safe_name(name, mask)
             path = f"{prefix}.{shown}" if prefix else shown
             yield path, member
-            yield from _members(member, path, depth - 1, mask)
+            yield from _members(member, path, depth - 1, mask, sample)
     elif isinstance(value, list):
-        for item in value[:_MAX_ITEMS]:
-            yield from _members(item, f"{prefix}[]", depth, mask)
+        for item in sample(value):
+            yield from _members(item, f"{prefix}[]", depth, mask, sample)
 
 
 def _is_table(value: dict[str, Any]) -> bool:

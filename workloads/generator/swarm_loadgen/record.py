@@ -185,6 +185,7 @@ class Shape:
     had_cookies: bool = False  # the request had cookies; otherwise none could be replaced
     first_words: str = ""  # an excerpt of the body of a failed response
     types: str = ""  # for each of `keys`, a letter of `TYPES`, or `-` if the type is unknown or varies
+    nullable: tuple[str, ...] = ()  # those of `keys` that are null in some items of a list, but not in all
     failure: str = ""  # how the body reports a failure, such as `"success": false`
     rejected: str = ""  # why a browser would reject the response, such as `redirects to itself`
     is_cut_off: bool = False  # the page lacks `</html>`

@@ -93,8 +93,10 @@ def _shapes(
     yield Row(state, subject, attempts=shapes.total())
     required = [key for key in required_fields(usual, _parent) if not key.endswith("*")]
     types = _constant_types(usual)
+    nullable = {key for record in control if record.shape for key in record.shape.nullable}
     for members, count in shapes.items():
-        if change := next(_changes(dict(members), required, types), None):
+        shape = {key: types.get(key, own) if key in nullable and own not in TYPES else own for key, own in members}
+        if change := next(_changes(shape, required, types), None):
             yield Row(state, subject, 0, count, change, Example(change), Weight.HINT)
 
 
