@@ -11,7 +11,6 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.audits.release.skew import CauseCode
-from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.traits import Trait
@@ -205,17 +204,23 @@ class Harm:
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
 
-    def count(self, key: str, amount: float = 0, *, names: Collection[Hashable] = (), has_default: bool = True) -> Harm:
-        """Add to the metric that this key limits, and return the harm."""
+    def count(
+        self,
+        key: str,
+        amount: float = 0,
+        *,
+        names: Collection[Hashable] = (),
+        has_default: bool = True,
+        subject: str = "",
+    ) -> Harm:
+        """Add to the metric that this key limits, and return the harm. A budget can accept a `subject` by name."""
         self.keys.add(key)
-        self.counts.append(BudgetCount(key, amount, names, has_default))
+        self.counts.append(BudgetCount(key, amount, names, has_default, subject))
         return self
 
-    def count_of(self, subject: str, key: str, amount: float, budget: Budget) -> Harm:
-        """Like `count`, for a key with which a budget can name a table or a queue."""
-        self.keys.add(budget.key_for(key, subject))
-        self.counts += [BudgetCount(key, amount), BudgetCount(f"{key}.{subject}", amount)]
-        return self
+    def subjects(self, key: str) -> list[str]:
+        """Return the subjects of one of its keys. "" stands for a count without a name."""
+        return list(dict.fromkeys(count.subject for count in self.counts if count.key == key)) or [""]
 
     def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
         """Return the changes that its exceptions name."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Container, Hashable, Iterable, Mapping
 from typing import NamedTuple
 
-from pytest_swarm.analysis.budget import AUDIT_KEYS
+from pytest_swarm.analysis.budget import AUDIT_KEYS, subject_key
 
 
 class BudgetCount(NamedTuple):
@@ -18,6 +18,8 @@ class BudgetCount(NamedTuple):
     """Each adds 1, however many harms have it."""
     has_default: bool = True
     """False if it fails only a budget that names the key: it is not confirmed, or another key counts it too."""
+    subject: str = ""
+    """The name under which a budget can accept it alone, such as a route."""
 
 
 class RunMetrics(NamedTuple):
@@ -31,11 +33,13 @@ def measured(*keys: str) -> list[BudgetCount]:
     return [BudgetCount(key, has_default=False) for key in keys]
 
 
-def total(counts: Iterable[BudgetCount]) -> RunMetrics:
-    """A key has its default if any of its counts has. The keys are in the order of their declaration."""
+def total(counts: Iterable[BudgetCount], named: Container[str] = ()) -> RunMetrics:
+    """A key has its default if a count has that the budget has not `named`. The keys are in their declared order."""
     by_key = defaultdict(list)
     for count in counts:
-        by_key[count.key].append(count)
+        own = subject_key(count.key, count.subject)
+        for key in dict.fromkeys([count.key, own]):
+            by_key[key].append(count._replace(has_default=False) if own in named else count)
     order = {key: index for index, key in enumerate(AUDIT_KEYS)}
     figures = {}
     for key in sorted(by_key, key=lambda key: order.get(key.partition(".")[0], len(order))):

@@ -141,6 +141,7 @@ def _draft_of(group: Sequence[tuple[_Part, _Part, Claim]]) -> Draft:
         draft.routes |= harm.routes
         draft.steps |= harm.steps
         draft.keys |= harm.keys
+        draft.counts += harm.counts
         draft.accept += harm.accept
         draft.has_failed_step |= harm.has_failed_step
     for agreeing in dict.fromkeys([claim, *(member[2] for member in group)]):

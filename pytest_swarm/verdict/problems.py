@@ -14,6 +14,7 @@ from pytest_swarm.analysis.budget import (
     OF_LOSSES,
     UNEXPECTED_KEY,
     is_latency_key,
+    loss_key,
     unit_of,
 )
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
@@ -23,7 +24,7 @@ from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
-from pytest_swarm.verdict.acceptance import accepting_line, line_for
+from pytest_swarm.verdict.acceptance import accepting_line, judging_keys, line_for
 from pytest_swarm.verdict.cause_claims import known_errors
 from pytest_swarm.verdict.claims import Claim, Draft, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.clients import cut_lines
@@ -93,7 +94,7 @@ def metrics_of(run: ExplainedRun) -> RunMetrics:
     for explainer in run.explainers:
         counts += explainer.counts(run)
         counts += [count for harm in explainer.harms(run) for count in harm.counts]
-    return total(counts)
+    return total(counts, run.budget.limits)
 
 
 def judged(run: ExplainedRun) -> list[Draft]:
@@ -163,7 +164,7 @@ def _doubts(run: Measured) -> Iterator[Draft]:
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
     """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
-    stated = {HIDDEN_KEY, *(key for draft in drafts for key in draft.keys)}
+    stated = {HIDDEN_KEY, *(key for draft in drafts for key in judging_keys(draft, run.budget))}
     if run.judged.lost:
         stated.update(("lost", UNEXPECTED_KEY, *(OF_LOSSES - run.budget.limits.keys())))
     notes = unmeasured_beside_harm(run)
@@ -260,6 +261,8 @@ def _is_allowed(draft: Draft, run: Measured) -> bool:
     has_budget = bool(run.budget.limits or run.budget.defaults)
     if run.status is Status.PASSED:
         return has_budget
-    accepts_losses = run.status is Status.OVER_BUDGET and not run.budget.limits_losses
+    broken = {verdict.key for verdict in run.broken}
+    are_named = {loss_key(entry.record) for entry in draft.losses} <= run.budget.limits.keys() - broken
+    accepts_losses = run.status is Status.OVER_BUDGET and (are_named or not run.budget.limits_losses)
     is_judged = has_budget and (accepts_losses if draft.losses else bool(draft.keys)) and not draft.has_failed_step
-    return is_judged and not draft.keys & {verdict.key for verdict in run.broken}
+    return is_judged and broken.isdisjoint(judging_keys(draft, run.budget))

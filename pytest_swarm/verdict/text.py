@@ -76,10 +76,10 @@ def _of_a_pass(conclusion: Conclusion, room: int) -> tuple[list[Styled], int]:
     return [*map(Styled, totals), *fact_lines, *first, *note_lines], len(facts) + len(notes)
 
 
-def _take_line(items: list[str]) -> str:
+def _take_line(items: list[str], separator: str = "; ", width: int = WIDTH) -> str:
     """Remove the first item, and the following ones that fit into its line."""
     line = items.pop(0)
-    while items and len(joined := f"{line}; {items[0]}") <= WIDTH:
+    while items and len(joined := f"{line}{separator}{items[0]}") <= width:
         line = joined
         del items[0]
     return line
@@ -217,7 +217,19 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
         if problem.accept:
             yield from _labelled("accept", _accept_lines(problem.accept, is_cut=is_cut), Style.LABEL)
         elif problem.accepted_by:
-            yield from _labelled("accept", [problem.accepted_by], Style.LABEL)
+            yield from _labelled("accept", _marker_lines(problem.accepted_by), Style.LABEL)
+
+
+def _marker_lines(line: str) -> list[str]:
+    """A long marker is broken between its names, where Python allows that. An option stays one word."""
+    if len(line) <= _TEXT_WIDTH or not line.startswith("@"):
+        return [line]
+    head, _, arguments = line.partition("(")
+    parts = f"{arguments.removesuffix(')')},".replace(", ", ",\n").splitlines()
+    lines = []
+    while parts:
+        lines.append(f"    {_take_line(parts, ' ', _TEXT_WIDTH - 4)}")
+    return [f"{head}(", *lines, ")"]
 
 
 def _accept_lines(lines: Sequence[str], *, is_cut: bool) -> list[str]:

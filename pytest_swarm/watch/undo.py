@@ -12,7 +12,7 @@ import operator
 from collections import Counter
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.budget import Budget, Verdict
+from pytest_swarm.analysis.budget import Budget, Verdict, loss_key
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.responses.changes import ResponseComparison, without_broken_links
@@ -63,8 +63,8 @@ class BudgetMonitor:
         limits = self._limits
         phase = Phase(update.name, update.started, update.finished, (update,))
         totals = Ledger((), (phase,), self._total + remaining, {name: self._lost[name] for name in CLASSES})
-        cumulative = Budget({key: limit for key, limit in limits.items() if key in _CUMULATIVE}, defaults={})
-        verdicts = cumulative.judge(totals, {_SECONDS_WITH_LOSS: len(self._lost_by_second)})
+        cumulative = Budget({key: limits[key] for key in limits if key.partition(".")[0] in _CUMULATIVE}, defaults={})
+        verdicts = cumulative.judge(totals, {_SECONDS_WITH_LOSS: len(self._lost_by_second), **self._lost_by_route})
         if _DOWNTIME in limits:
             now = now._replace(time=now.time - _RECORD_LAG_SECONDS)
             verdicts.append(Verdict(_DOWNTIME, limits[_DOWNTIME], self._downtime.longest(now)))
@@ -86,6 +86,7 @@ class BudgetMonitor:
         self._origin = min((record.scheduled for record in counted), default=math.inf)
         self._total = 0
         self._lost = Counter[str]()
+        self._lost_by_route = Counter[str]()
         self._lost_by_second = Counter[int]()
         self._downtime = _Downtime(self._began, self._limits.get(_DOWNTIME, math.inf))
         self._count(counted)
@@ -105,6 +106,8 @@ class BudgetMonitor:
         elif request_class in LOST_CLASSES and record.finished >= self._began:
             second = int(record.scheduled - self._origin)
             self._lost[request_class] += step
+            if (key := loss_key(record)) in self._limits:
+                self._lost_by_route[key] += step
             self._lost_by_second[second] += step
             if not self._lost_by_second[second]:
                 del self._lost_by_second[second]

@@ -56,7 +56,7 @@ class LocustfileExplainer(Explainer):
             if route.is_broken:
                 proof = Source.RESPONSES("seen", str(route))
                 harm = LocustfileProblem.ROUTE_REJECTED(route.route, proof, steps={Step.ROLLOUT})
-                yield harm.count(ROUTES_REJECTED_KEY, 1)
+                yield harm.count(ROUTES_REJECTED_KEY, 1, subject=route.route)
 
     def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:

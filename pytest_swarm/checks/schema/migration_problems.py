@@ -70,7 +70,7 @@ def harms_of_migration(run: Measured) -> Iterator[Harm]:
         else:
             step = Step.ROLLBACK if rows.step is State.ROLLBACK else Step.ROLLOUT
             harm = MigrationProblem.ROWS_LOST((rows.table, str(rows.step)), proof, steps={step})
-        yield harm.count_of(rows.table, ROWS_KEY, rows.rows, run.budget)
+        yield harm.count(ROWS_KEY, rows.rows, subject=rows.table)
 
 
 def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:

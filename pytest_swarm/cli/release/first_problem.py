@@ -27,7 +27,7 @@ class FirstProblem:
         replay = audits.replay
         if not (skew and replay and skew.problems):
             return False
-        harms = skew_harms(audits, Versions((replay.old,), (replay.new,)))
+        harms = skew_harms(audits, Versions((replay.old,), (replay.new,)), self.budget)
         if not self.budget.broken_by(*total(count for harm in harms for count in harm.counts)):
             return False
         if not self.is_printed:

@@ -471,3 +471,40 @@ def pasted_in_command(line):
     option, value = shlex.split(line)
     assert option == "--loss-budget"
     return Budget.parse(value)
+
+
+def other_route(load):
+    return swept(load, respond=on_new(500, paths=["/list"]))
+
+
+def one_route(load):
+    return swept(load, respond=on_new(500, paths=["/export"]))
+
+
+def other_exception(load):
+    return swept(load, log=lambda state: [("worker", "KeyError: 'currency'")] * (state is State.NEW))
+
+
+@pytest.mark.parametrize(
+    ("accepted", "line", "other"),
+    [
+        (one_route, 'routes_failed={"GET /export": "any"}', other_route),
+        (exception_in_a_worker, 'errors_logged={"KeyError locale": "any"}', other_exception),
+    ],
+)
+def test_the_printed_line_accepts_no_other_fault(tmp_path, accepted, line, other):
+    (problem,) = problems_of(run_of(accepted, tmp_path, Budget()))
+    assert problem.accepted_by == f"@pytest.mark.loss_budget({line})"
+
+    assert run_of(other, tmp_path, pasted_in_test(problem.accepted_by)).broken
+
+
+def test_some_words_of_an_error_accept_it(tmp_path):
+    assert not run_of(other_exception, tmp_path, Budget.parse("errors_logged.KeyError=any")).broken
+
+
+@pytest.mark.parametrize(("route", "seen"), [("GET /", []), ("GET /a?b=1", [21])])
+def test_the_losses_of_a_named_route_are_left_out(tmp_path, route, seen):
+    result = run_of(lost_requests, tmp_path, Budget.parse(f"lost.{route}=any"))
+
+    assert [verdict.seen for verdict in result.broken] == seen

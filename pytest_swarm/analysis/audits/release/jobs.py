@@ -6,7 +6,7 @@ import enum
 from collections.abc import Sequence
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.states import State
@@ -157,6 +157,7 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
         int,
         Meta(description="The jobs that failed, were retried, hung, or ended in a new place since the release began."),
     ] = 0
+    failed_by_queue: dict[str, int] = field(default_factory=dict)
     accepted: Annotated[int, Meta(description="Further ones, which failed only in an accepted downtime.")] = 0
     lost: int = 0
     counts: tuple[JobCounts, ...] = ()

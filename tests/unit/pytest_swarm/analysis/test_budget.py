@@ -324,7 +324,7 @@ def test_after_a_fault_only_unexpected_losses_fail_by_default(words, unexpected:
 def test_one_table_or_queue_does_not_accept_another(key: str, text: str, keys: set[str]) -> None:
     harm = Harm(LimitProblem.OVER_BUDGET.claim(broken=key))
     for subject, amount in [("sessions", 70), ("orders", 2), ("orders", 3)]:
-        harm.count_of(subject, key, amount, Budget())
+        harm.count(key, amount, subject=subject)
     metrics = total(harm.counts).figures
 
     assert exceeded(Budget.parse(text.replace("KEY", key)), metrics) == {each.replace("KEY", key) for each in keys}

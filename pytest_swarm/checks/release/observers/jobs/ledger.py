@@ -271,9 +271,11 @@ def audit_of(
     # A budget's `jobs_failed` replaces the warnings about these jobs, so it has to count them.
     doubtful = {each.job.origin for each in deliveries if each.job.number in overdue or each.is_set_aside} - failed
     remark += f" ({len(doubtful)} did not end as before the release)" if doubtful else ""
+    queues = {each.job.origin: each.job.queue for each in reversed(deliveries)}
     return JobsAudit(
         summary=f"{counted(len(by_job), 'job')}: {', '.join(parts)}{remark}",
         failed=len(failed | doubtful),
+        failed_by_queue=dict(Counter(queues[origin] for origin in sorted(failed | doubtful))),
         accepted=only_accepted,
         lost=sum(each.fate is Fate.LOST for each in deliveries),
         counts=tuple(

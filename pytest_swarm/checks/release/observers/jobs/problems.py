@@ -56,7 +56,9 @@ class JobExplainer(Explainer):
     def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
         """The ledger counts its jobs, because those that fail rarely, or are lost during a fault, are in no harm."""
         jobs = jobs_of(run)
-        yield BudgetCount(JOBS_FAILED_KEY, jobs.failed, has_default=False)  # a confirmed failure adds the default
+        unnamed = jobs.failed - sum(jobs.failed_by_queue.values())
+        for queue, failed in {"": unnamed, **jobs.failed_by_queue}.items():
+            yield BudgetCount(JOBS_FAILED_KEY, failed, has_default=False, subject=queue)  # a harm adds the default
         yield BudgetCount(JOBS_LOST_KEY, jobs.lost - sum(count.total_lost for count in jobs.effects))
 
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:

@@ -33,6 +33,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
 from pytest_swarm.checks.release.probes.crawl.problems import how_found
 from pytest_swarm.runtime.messages import Dialect, Message, counted
+from pytest_swarm.verdict.acceptance import error_name
 from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.counts import BudgetCount, measured
@@ -99,7 +100,7 @@ class SweepExplainer(Explainer):
 
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = _audit_of(run)
-        yield from (_counted(_of_problem(problem, audit), problem, audit) for problem in audit.problems)
+        yield from (_counted(_of_problem(problem, audit), problem, run) for problem in audit.problems)
         yield from (_of_queue(queue, run) for queue in (*audit.stalled_queues, *audit.new_queues))
         yield from _of_rollback(audit)
         if audit.missing_assets:
@@ -301,18 +302,22 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
     return harm
 
 
-def _counted(harm: Harm, problem: SweepProblem, audit: SweepAudit) -> Harm:
+def _counted(harm: Harm, problem: SweepProblem, run: Measured) -> Harm:
+    audit = _audit_of(run)
     for failure in problem.failures:
-        key = TASK_ERRORS_KEY if failure.location else ROUTES_KEY
-        harm.count(key, names={failure.location or failure.route or failure.task})
-    if problem.errors:
-        # A failed route also logs an error. If only routes fail, the errors need no acceptance of their own.
-        is_separate = any(not each.failures or any(error.is_of_job for error in each.errors) for each in audit.problems)
-        harm.count(ERRORS_KEY, len(problem.errors), has_default=is_separate)
+        if failure.location:
+            harm.count(TASK_ERRORS_KEY, names={failure.location})
+        else:
+            route = failure.route or failure.task
+            harm.count(ROUTES_KEY, names={route}, subject=route)
+    # A failed route also logs an error. If only routes fail, the errors need no acceptance of their own.
+    is_separate = any(not each.failures or any(error.is_of_job for error in each.errors) for each in audit.problems)
+    for error in problem.errors:
+        harm.count(ERRORS_KEY, 1, has_default=is_separate, subject=error_name(error.line, run.budget))
     if problem.crashes:
         harm.count(SERVICES_KEY, len(problem.crashes))
-    if problem.jobs:
-        harm.count(JOBS_FAILED_KEY)  # the ledger of the jobs has their number
+    for cell in problem.jobs:  # the ledger of the jobs has their number
+        harm.count(JOBS_FAILED_KEY, subject=cell.subject.name if audit.jobs and audit.jobs.failed_by_queue else "")
     return harm
 
 
@@ -379,7 +384,7 @@ def _of_queue(queue: GrowingQueue, run: Measured) -> Harm:
     errors = [error for error in audit.other_errors if error.is_of_job and error.version == "new"]
     if errors:
         proof = proof.with_fix(f"Check whether the logged error has stopped the worker from taking jobs. {kind.fix}")
-    harm = kind(queue.name, proof, steps={Step.ROLLOUT}).count_of(queue.name, QUEUES_KEY, 1, run.budget)
+    harm = kind(queue.name, proof, steps={Step.ROLLOUT}).count(QUEUES_KEY, 1, subject=queue.name)
     harm.add("when", queue.state.description + ("" if is_new else "; before the release, a worker took them"))
     harm.logged = [LoggedLine(error.line, error.version, error.service) for error in errors[:_ERRORS_SHOWN]]
     return harm

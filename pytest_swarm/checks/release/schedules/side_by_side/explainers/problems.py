@@ -10,12 +10,13 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailure
 from pytest_swarm.analysis.audits.release.skew import SkewAudit, SkewProblem
-from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
+from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY, Budget
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.known_problems import entries_for
 from pytest_swarm.runtime.messages import counted
+from pytest_swarm.verdict.acceptance import error_name
 from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew, harm_of_cause
 from pytest_swarm.verdict.claims import Harm, LoggedLine
 from pytest_swarm.verdict.model import Step
@@ -30,10 +31,11 @@ def step_of(combination: Combination) -> Step:
     return Step.ROLLBACK if combination in _OF_A_ROLLBACK else Step.ROLLOUT
 
 
-def skew_harms(audits: Audits, versions: Versions) -> Iterator[Harm]:
+def skew_harms(audits: Audits, versions: Versions, budget: Budget) -> Iterator[Harm]:
     """Every failure of the replay has a harm, even if the diagnosis has put it into no problem."""
     replay = audits.replay or _NO_REPLAY
-    harms = [_of_problem(each, audits.skew, replay, versions) for each in audits.skew.problems] if audits.skew else []
+    skew = audits.skew
+    harms = [_of_problem(each, skew, replay, versions, budget) for each in skew.problems] if skew else []
     yield from harms
     routes = {name for harm in harms for count in harm.counts if count.key == ROUTES_KEY for name in count.names}
     yield from _of_routes_alone(replay, [each for each in replay.failures if (each.method, each.route) not in routes])
@@ -46,14 +48,14 @@ def skew_harms(audits: Audits, versions: Versions) -> Iterator[Harm]:
         yield harm
 
 
-def _of_problem(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit, versions: Versions) -> Harm:
+def _of_problem(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit, versions: Versions, budget: Budget) -> Harm:
     harm = Harm(claim_of_audited(problem, Source.STATES("when", _when(problem))), age=problem.version)
     harm.accept = [entry.key for entry in entries_for(problem, skew, replay)]
     harm.steps = set(map(step_of, problem.combinations))
     if problem.outlasts_rollback:  # even if a fresh session after the rollback does not run into it
         harm.steps.add(Step.ROLLBACK)
     if problem.tests or problem.routes or problem.errors:
-        _add_symptoms(harm, problem, replay, versions)
+        _add_symptoms(harm, problem, replay, versions, budget)
     elif problem.cause == "restart":
         _add_restart(harm, replay)
     elif replay.missing_assets:
@@ -78,7 +80,7 @@ def _add_restart(harm: Harm, replay: ReplayAudit) -> None:
     harm.count(ROUTES_KEY, names={(each.method, each.route) for each in replay.routes})
 
 
-def _add_symptoms(harm: Harm, problem: SkewProblem, replay: ReplayAudit, versions: Versions) -> None:
+def _add_symptoms(harm: Harm, problem: SkewProblem, replay: ReplayAudit, versions: Versions, budget: Budget) -> None:
     failures = (failure for failure in replay.failures if failure.combination in problem.combinations)
     own = [failure for failure in failures if f"{failure.method} {failure.route}" in problem.routes]
     # The logs name the service, so their lines come first.
@@ -97,8 +99,8 @@ def _add_symptoms(harm: Harm, problem: SkewProblem, replay: ReplayAudit, version
     harm.keys |= {TESTS_KEY, ERRORS_KEY}
     if problem.tests:
         harm.count(TESTS_KEY, names={test.name for test in problem.tests}, has_default=not own)
-    if problem.errors:
-        harm.count(ERRORS_KEY, len(problem.errors), has_default=not (own or problem.tests))
+    for error in problem.errors:
+        harm.count(ERRORS_KEY, 1, has_default=not (own or problem.tests), subject=error_name(error.line, budget))
 
 
 def _add_routes(harm: Harm, failures: Sequence[RouteFailure], versions: Versions) -> None:
@@ -106,7 +108,7 @@ def _add_routes(harm: Harm, failures: Sequence[RouteFailure], versions: Versions
     for failure in failures:
         first.setdefault(f"{failure.method} {failure.route}", failure)
         harm.routes.add((failure.method, failure.route, failure.status))
-        harm.count(ROUTES_KEY, names={(failure.method, failure.route)})
+        harm.count(ROUTES_KEY, names={(failure.method, failure.route)}, subject=f"{failure.method} {failure.route}")
     harm.add("fails", *by_symptom((route, failure.detail) for route, failure in first.items()))
     harm.logged += [
         LoggedLine(failure.exception, versions.age(failure.version)) for failure in first.values() if failure.exception

@@ -44,7 +44,7 @@ class SkewExplainer(Explainer):
                 )
 
     def harms(self, run: ExplainedRun) -> Iterable[Harm]:
-        return skew_harms(run.audits, Versions.of(run))
+        return skew_harms(run.audits, Versions.of(run), run.budget)
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         return "" if run.measures_update else summary_without_update(run, titles, dialect, "no version skew found")
