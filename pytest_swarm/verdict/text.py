@@ -217,19 +217,16 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
         if problem.accept:
             yield from _labelled("accept", _accept_lines(problem.accept, is_cut=is_cut), Style.LABEL)
         elif problem.accepted_by:
-            yield from _labelled("accept", _marker_lines(problem.accepted_by), Style.LABEL)
+            yield from _labelled("accept", _budget_lines(problem.accepted_by), Style.LABEL)
 
 
-def _marker_lines(line: str) -> list[str]:
-    """A long marker is broken between its names, where Python allows that. An option stays one word."""
-    if len(line) <= _TEXT_WIDTH or not line.startswith("@"):
-        return [line]
-    head, _, arguments = line.partition("(")
-    parts = f"{arguments.removesuffix(')')},".replace(", ", ",\n").splitlines()
-    lines = []
+def _budget_lines(line: str) -> list[str]:
+    """Break a marker or a quoted option after its commas. It can still be pasted."""
+    parts = re.findall(r"[^,]+,?", line) if line.endswith((")", "'")) else [line]
+    lines = [_take_line(parts, "", _TEXT_WIDTH)]
     while parts:
-        lines.append(f"    {_take_line(parts, ' ', _TEXT_WIDTH - 4)}")
-    return [f"{head}(", *lines, ")"]
+        lines.append(f"    {_take_line(parts, '', _TEXT_WIDTH - 4).lstrip()}")
+    return lines
 
 
 def _accept_lines(lines: Sequence[str], *, is_cut: bool) -> list[str]:
