@@ -37,7 +37,6 @@ class SqliteTable(NamedTuple):
 
 def rows_in(connection: sqlite3.Connection, salt: str) -> list[SqliteTable]:
     """Raises sqlite3.Error."""
-    connection.execute("PRAGMA trusted_schema = OFF")
     is_virtual = dict(connection.execute(_TABLES))
     # The storage of a search index shrinks whenever it is merged or rebuilt.
     internal = {name + suffix for name in is_virtual if is_virtual[name] for suffix in ("", *_SHADOW_SUFFIXES)}

@@ -23,7 +23,6 @@ _TABLES = r"SELECT name, type, sql FROM sqlite_master WHERE type IN ('table', 'v
 
 def tables_in(connection: sqlite3.Connection) -> dict[str, Table]:
     """Raises sqlite3.Error."""
-    connection.execute("PRAGMA trusted_schema = OFF")
     tables = {}
     for name, kind, sql in connection.execute(_TABLES).fetchall():
         table = tables[name_of(name)] = Table(is_view=kind == "view")

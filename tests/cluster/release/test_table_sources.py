@@ -8,6 +8,7 @@ from pytest_swarm.checks.release.observers.jobs.brokers.probe import table_sourc
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_rows import LastRows
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_sources import ServerSource
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import lasting_client
+from pytest_swarm.checks.schema.table_use import UseCounter
 from pytest_swarm.stack.database.logins import POSTGRES
 from tests.cluster.release.local_mariadb import SERVER, local_mariadb
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
@@ -70,6 +71,28 @@ def test_any_name_and_key_can_be_read(run_sql, source):
     run_sql("""INSERT INTO "a's ""B" VALUES ('a', 1, '{}'), ('b', 1, NULL)""")
 
     assert len(source.read(None)["a's \"B"].rows) == 2
+
+
+def test_a_table_with_200_columns_is_read(run_sql, source):
+    run_sql(f"CREATE TABLE wide (id int PRIMARY KEY, {', '.join(f'c{n} int' for n in range(199))})")
+    run_sql("INSERT INTO wide (id, c198) VALUES (1, 7)")
+
+    assert [row["c198"] for row in source.read(["wide"])["wide"].rows.values()] == ["7"]
+
+
+def test_polls_are_not_the_applications_reads(server, run_sql, plan):
+    if server.dialect != POSTGRES:
+        pytest.skip("MariaDB counts every connection")
+    run_sql("CREATE TABLE invoices (id int PRIMARY KEY)")
+    counter = UseCounter(server, "postgres", ["invoices"], ())
+    counter.start()
+
+    with contextlib.closing(ServerSource(plan)) as source:
+        assert "invoices" in source.read(["invoices"])
+    counter.stop(may_wait=True)
+    counter.settle()
+
+    assert counter.use_of("invoices").read is False
 
 
 def test_a_failed_query_empties_no_table_and_hides_no_other(run_sql, source):

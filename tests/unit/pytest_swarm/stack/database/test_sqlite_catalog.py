@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
+from pathlib import Path
 
 import pytest
 
 from pytest_swarm.checks.schema.comparison import breaking_changes
+from pytest_swarm.checks.schema.probes import sqlite_counts
 from pytest_swarm.stack.database.sqlite_catalog import tables_in
 
 BEFORE = """
@@ -61,3 +63,13 @@ def test_an_index_is_dropped_only_if_its_upsert_fails(key: str, breaks: bool) ->
         assert ("unique-dropped" in kinds) is breaks
         with pytest.raises(sqlite3.Error) if breaks else contextlib.nullcontext():
             connection.execute("INSERT INTO t (a, b) VALUES (1, 9) ON CONFLICT (a) WHERE b > 5 DO NOTHING")
+
+
+def test_a_file_with_a_json_check_is_read(tmp_path: Path) -> None:
+    with contextlib.closing(sqlite3.connect(tmp_path / "db")) as connection:
+        connection.execute("CREATE TABLE notes (body text CHECK (JSON_VALID(body) OR body IS NULL))")
+
+    with contextlib.closing(sqlite3.connect(tmp_path / "db")) as connection:
+        assert list(tables_in(connection)) == ["notes"]
+    with contextlib.closing(sqlite3.connect(tmp_path / "db")) as connection:
+        assert list(sqlite_counts(connection)) == ["notes"]

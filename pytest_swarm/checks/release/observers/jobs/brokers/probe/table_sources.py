@@ -23,6 +23,7 @@ _QUEUE_ROWS = 2000
 _WHOLE_ROWS = 10_000
 """Only a counter puts the new rows last. Tables with another key are read whole, up to this many rows in all."""
 _VALUE_LENGTH = 40
+_ARGUMENTS = 50  # a function of PostgreSQL takes at most 100
 _RESPONSE_SECONDS = 10.0
 _END = "end"
 _UNFOLLOWED = LastRows({}, is_whole=False, has_newest=False)
@@ -56,8 +57,10 @@ class _Column(NamedTuple):
 _DIALECTS = {
     "postgres": _Dialect(
         # After a migration, a query may fail. The server's log must not show that as an error of the release.
+        # Nor may its statistics show the polls as the application's reads.
         set_up="""SET lock_timeout = 100;
-        SELECT set_config('log_min_messages', 'panic', false) WHERE current_setting('is_superuser') = 'on'""",
+        SELECT set_config('log_min_messages', 'panic', false), set_config('track_counts', 'off', false)
+        WHERE current_setting('is_superuser') = 'on'""",
         catalog="""
         SELECT json_build_array(nspname, relname, CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname,
           attname, array_position(conkey, attnum), atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype))
@@ -72,7 +75,9 @@ _DIALECTS = {
         checksum="sum(hashtext(line))",
     ),
     "mysql": _Dialect(
-        set_up="SET lock_wait_timeout = 1",
+        # Only MySQL can leave one connection out of its statistics. MariaDB skips the comment.
+        set_up="""SET lock_wait_timeout = 1; /*!50700
+        UPDATE performance_schema.threads SET instrumented = 'NO' WHERE processlist_id = CONNECTION_ID() */""",
         catalog="""
         SELECT JSON_ARRAY(c.table_schema, c.table_name, c.table_name,
           c.column_name, k.ordinal_position, c.data_type LIKE '%int')
@@ -171,7 +176,9 @@ class ServerSource:
         key = sorted((column for column in columns if column.key_position), key=lambda each: each.key_position or 0)
         # Without a key, the first column identifies a row for as long as its values are distinct.
         identity = ", '-', ".join(as_hex(column, 1000) for column in key or columns[:1])
-        values = ", ".join(as_hex(column, _VALUE_LENGTH) for column in columns)
+        texts = [as_hex(column, _VALUE_LENGTH) for column in columns]
+        groups = (texts[start : start + _ARGUMENTS] for start in range(0, len(texts), _ARGUMENTS))
+        values = ", ".join(f"concat_ws(',', {', '.join(group)})" for group in groups)
         query = f"SELECT concat_ws(',', concat({identity}), {values}) AS line FROM {sql_name} t"
         if key:
             query += " ORDER BY " + ", ".join(f"t.{quoted(column.name)} DESC" for column in key)
