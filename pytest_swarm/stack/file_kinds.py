@@ -16,6 +16,12 @@ _CODE = word_set(
 )
 _JAVASCRIPT = word_set(".cjs .js .jsx .mjs .mts .ts .tsx .wasm")
 _APPLICATION = (_CODE - {".sh"}) | _JAVASCRIPT | {".svelte", ".vue"}
+_TEMPLATES = word_set(
+    ".cshtml .eex .ejs .ftl .gohtml .haml .handlebars .hbs .heex .html .j2 .jade .jinja .jinja2 .liquid .mustache .njk "
+    ".pug .razor .slim .tmpl .twig"
+)
+_SETTINGS = word_set(".conf .ini .properties")
+_DATA = word_set(".cfg .json .toml .xml .yaml .yml")
 _OTHER_OUTPUT = word_set(".css .deb .egg .gem .html .pyc .rpm .tar .tgz .whl .zip")
 _BY_PRODUCTS = word_set(".db .log .pyc .sqlite .sqlite3")
 _ASSET_WORDS = word_set("assets htdocs html media public static staticfiles uploads wwwroot")
@@ -45,14 +51,27 @@ def is_application_code(path: PurePath, head: bytes) -> bool:
 
 def may_be_released(path: PurePath) -> bool:
     """Whether a file may be a migration or the application's code, and is no test, document or tool's setting."""
-    name = path.name.lower()
     if path.suffix.lower() in _DOCUMENTS or _NEVER_DEPLOYED.search(path.as_posix().lower()):
         return False
-    if may_be_migration(path):
-        return True
     is_code = path.suffix.lower() in _APPLICATION or "templates" in path.parts
-    is_test = any(re.fullmatch(_TESTS, word) for word in re.split("[-_.]", name))
-    return is_code and not is_test and not name.startswith(".")
+    return may_be_migration(path) or (is_code and not _is_for_development(path))
+
+
+def may_change_services(path: PurePath) -> bool:
+    """Whether a file may be the code, a template or the settings of a service. A migration runs outside those."""
+    is_read = path.suffix.lower() in _TEMPLATES or is_settings_file(path)
+    return (may_be_released(path) or (is_read and not _is_for_development(path))) and not may_be_migration(path)
+
+
+def is_settings_file(path: PurePath) -> bool:
+    is_named = _words(path.as_posix()) & {"application", "appsettings", "conf", "config", "settings"}
+    return path.suffix.lower() in _SETTINGS or (path.suffix.lower() in _DATA and bool(is_named))
+
+
+def _is_for_development(path: PurePath) -> bool:
+    name = path.name.lower()
+    is_test = any(re.fullmatch(f"{_TESTS}|pytest|tox|mypy", word) for word in re.split("[-_.]", name))
+    return is_test or name.startswith(".") or bool(_NEVER_DEPLOYED.search(path.as_posix().lower()))
 
 
 def may_be_migration(path: PurePath) -> bool:

@@ -6,7 +6,7 @@ import contextlib
 import os
 import re
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -78,13 +78,15 @@ def _answer(repository: Path, *arguments: str) -> str:
     return ""
 
 
-def git(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
+def git(
+    folder: Path, *arguments: str, environment: Mapping[str, str] | None = None, statuses: Container[int] = (0,)
+) -> str:
     try:
         result = run_program(["git", "-C", str(folder), *arguments], _GIT_SECONDS, environment)
     except FileNotFoundError:
         raise BadStack("an old version from a ref needs git: install it") from None
     except subprocess.TimeoutExpired:
         raise BadStack(f"git {arguments[0]} did not end within {_GIT_SECONDS} s") from None
-    if result.returncode:
+    if result.returncode not in statuses:
         raise _Refused(f"git cannot read the repository at {folder}: {failure_line(result.stderr)}")
     return os.fsdecode(result.stdout)

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from pytest_swarm.analysis.audits.release.changed_code import RUNTIMES, ChangedSource
 from pytest_swarm.analysis.audits.release.commits import ChangedFiles, Commit, Commits
-from pytest_swarm.stack.file_kinds import may_be_migration, may_be_released
+from pytest_swarm.stack.file_kinds import may_be_released, may_change_services
 from pytest_swarm.stack.git import commit_of, git
+from pytest_swarm.stack.git_diffs import renames
 from pytest_swarm.stack.git_export import listed_files
 from pytest_swarm.stack.ignored_files import without_by_products
 from swarm_loadgen.masking import printable
@@ -33,15 +34,15 @@ def list_changes(paths: Sequence[Path]) -> ChangedFiles:
 
 
 def read_sources(old: Path, new: Path, paths: Sequence[Path]) -> Iterator[ChangedSource]:
-    """Yield the changed code of two exports, without migrations: those run once, outside the services."""
-    code = [path for path in paths if may_be_released(path) and not may_be_migration(path)]
+    """Yield the changed code and settings of two exports, without migrations: those run once, outside the services."""
+    code = [path for path in paths if may_change_services(path)]
     before = {path: (old / path).read_bytes() for path in code if path.suffix in RUNTIMES and (old / path).is_file()}
-    removed = [path for path in before if not (new / path).exists()]
-    for path in (path for path in code if (new / path).is_file()):
-        content = (new / path).read_bytes() if path.suffix in RUNTIMES else b""
-        moved = (before[other] for other in removed if other.name == path.name or before[other] == content)
-        earlier = before[path] if path in before else next(moved, b"")
-        yield ChangedSource(printable(path.as_posix()), earlier if content else b"", content)
+    kept = [path for path in code if (new / path).is_file()]
+    after = {path: (new / path).read_bytes() for path in kept if path.suffix in RUNTIMES}
+    removed = {path: before[path] for path in before.keys() - after.keys()}
+    earlier = renames(removed, {path: after[path] for path in after.keys() - before.keys()})
+    for path in kept:
+        yield ChangedSource(printable(path.as_posix()), before.get(earlier.get(path, path), b""), after.get(path, b""))
 
 
 def _read_commit(repository: Path, commit: str) -> Commit:

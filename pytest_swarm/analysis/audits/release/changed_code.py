@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal, NamedTuple
 
 from msgspec import Meta, Struct
@@ -13,6 +13,8 @@ from pytest_swarm.runtime.messages import counted, first_few
 
 RUNTIMES = {".py": "python", ".rb": "ruby", ".js": "node", ".cjs": "node", ".mjs": "node"}
 """The runtime that can report on a file, by the file's suffix."""
+BY_CERTAINTY = (False, None, True)
+"""Of several lines, the first of these outcomes stands for all."""
 _NAMED = 3
 _Ran = Annotated[bool | None, Meta(description="Null if that is unknown, or does not apply.")]
 
@@ -34,21 +36,37 @@ class DiffLine(Struct, frozen=True, forbid_unknown_fields=True):
     ran: _Ran = None
 
 
-class ChangedFunction(Struct, frozen=True, forbid_unknown_fields=True):
-    """A function with added or changed lines. It ran if one of those did."""
+class ChangedBlock(Struct, frozen=True, forbid_unknown_fields=True):
+    """Consecutive changed lines of one branch. It ran if each of them did."""
 
-    name: Annotated[str, Meta(description="The start of its first line, if it has no name.")]
-    line: Annotated[int, Meta(description="Its first changed line.")]
+    line: Annotated[int, Meta(description="Its first line that did not run, or else its first one.")]
     ran: _Ran
 
 
+class ChangedFunction(Struct, frozen=True, forbid_unknown_fields=True):
+    """A function with added, changed or deleted lines. It ran if each of its changed blocks did."""
+
+    name: Annotated[str, Meta(description="The start of its first line, if it has no name.")]
+    line: Annotated[int, Meta(description="Its first changed line that did not run, or else its first one.")]
+    ran: _Ran
+    blocks: Annotated[tuple[ChangedBlock, ...], Meta(description="Empty in the files of version 0.2.")] = ()
+
+    @classmethod
+    def of(cls, name: str, blocks: Sequence[ChangedBlock]) -> ChangedFunction:
+        worst = min(blocks, key=lambda block: BY_CERTAINTY.index(block.ran))
+        return cls(name, worst.line, worst.ran, tuple(blocks))
+
+
 class TracedFile(Struct, frozen=True, forbid_unknown_fields=True):
-    """A changed file with code, which is no test and no migration."""
+    """A changed file with code or settings, which is no test and no migration."""
 
     path: str
     unknown: Annotated[str, Meta(description="Why it is not known of all its changed lines whether they ran.")] = ""
     functions: tuple[ChangedFunction, ...] = ()
     diff: Annotated[tuple[DiffLine, ...], Meta(description="Its first few hundred lines.")] = ()
+    not_traced: Annotated[
+        tuple[str, ...], Meta(description="Its path if no hook can trace it, or its first changed constant.")
+    ] = ()
 
 
 class ChangedCodeAudit(Audit, frozen=True, kw_only=True):
@@ -63,20 +81,24 @@ class ChangedCodeAudit(Audit, frozen=True, kw_only=True):
     def metrics(self) -> Mapping[str, float]:
         missed = len(self.functions(ran=False))
         known = missed + len(self.functions(ran=True))
-        if self.functions(ran=None) or (not known and any(file.unknown for file in self.files)):
+        in_doubt = [file for file in self.files if file.unknown]
+        if any(each.ran is None for file in in_doubt for each in file.functions) or (in_doubt and not known):
             return {}
         return {NOT_RUN_KEY: missed / max(known, 1)}
 
     def __str__(self) -> str:
-        total = sum(len(file.functions) for file in self.files)
-        unknown = [file for file in self.files if file.unknown]
-        if unknown and not total:
-            return f"Whether the changed code ran is unknown: {unknown[0].unknown} ({unknown[0].path})."
-        if not total:
+        blocks = [block.ran for file in self.files for each in file.functions for block in each.blocks or (each,)]
+        in_doubt = [file for file in self.files if file.unknown and file.path not in file.not_traced]
+        if in_doubt and not blocks:
+            return f"Whether the changed code ran is unknown: {in_doubt[0].unknown} ({in_doubt[0].path})."
+        reported = ChangedCodeAudit(files=tuple(file for file in self.files if not file.unknown))
+        gaps = {
+            "not run": self.functions(ran=False),
+            "unknown": [*(file.path for file in in_doubt), *reported.functions(ran=None)],
+            "not traced": [place for file in self.files for place in file.not_traced],
+        }
+        parts = [f"Ran {blocks.count(True)} of {counted(len(blocks), 'changed block')}"] if blocks else []
+        parts += [f"{label}: {first_few(places, _NAMED)}" for label, places in gaps.items() if places]
+        if not parts:
             return "The changed lines are outside any function." if self.files else ""
-        parts = [f"Ran {len(self.functions(ran=True))} of {counted(total, 'changed function')}"]
-        if missed := self.functions(ran=False):
-            parts.append(f"not run: {first_few(missed, _NAMED)}")
-        if unknown:
-            parts.append(f"unknown: {first_few((file.path for file in unknown), _NAMED)}")
-        return f"{'; '.join(parts)}."
+        return f"{'' if blocks else 'The changed code is '}{'; '.join(parts)}."

@@ -41,16 +41,20 @@ def test_documents_displace_no_code_from_the_list() -> None:
     assert (changes.count, len(changes.paths), changes.paths[0]) == (61, 50, "web/caf\ufffd.py")
 
 
+@pytest.mark.integration
 def test_only_code_is_read_and_a_moved_file_keeps_its_old_version(tmp_path: Path) -> None:
-    old = {"web.py": "a", "jobs.rb": "b", "gone.js": "c", "Main.java": "d"}
-    others = dict.fromkeys(["tests/test_web.py", "migrations/0002.py", "README.md", "compose.yml"], "e")
-    new = {"web.py": "A", "lib/jobs.rb": "B", "added.js": "f", "Main.java": "D", **others}
+    old = {"web.py": "a", "jobs.rb": "b\n" * 9, "gone.js": "c", "Main.java": "d"}
+    others = dict.fromkeys(["tests/test_web.py", "migrations/0002.py", "README.md", "compose.yml", "pytest.ini"], "e")
+    others |= {"config/app.yml": "g", "views/home.ejs": "h"}
+    new = {"web.py": "A", "lib/work.rb": "b\n" * 9 + "B", "added.js": "f", "Main.java": "D", **others}
     write(tmp_path / "old", old)
     write(tmp_path / "new", new)
 
     assert list(read_sources(tmp_path / "old", tmp_path / "new", sorted(map(Path, {*old, *new})))) == [
         ("Main.java", b"", b""),
         ("added.js", b"", b"f"),
-        ("lib/jobs.rb", b"b", b"B"),
+        ("config/app.yml", b"", b""),
+        ("lib/work.rb", b"b\n" * 9, b"b\n" * 9 + b"B"),
+        ("views/home.ejs", b"", b""),
         ("web.py", b"a", b"A"),
     ]

@@ -78,6 +78,10 @@ def _of_file(file: TracedFile) -> ReportSection:
         clauses.append(f"{counted(ran, 'changed line')} ran" + (f", {missed} did not" if missed else ""))
     if file.unknown:
         clauses.append(f"{'the others are ' if clauses else ''}unknown, because {file.unknown}")
+    elif any(block.ran is None for each in file.functions for block in each.blocks):
+        clauses.append("some may run only on a timer, or while a shared cache is empty")
+    elif file.not_traced:
+        clauses.append(f"settings and constants are not traced ({file.not_traced[0]})")
     title = f"The changed code of {file.path}: {'; '.join(clauses) or 'no statement has changed'}"
     if not file.diff:
         return ReportSection(sentences=[title], position=Position.CHANGES)

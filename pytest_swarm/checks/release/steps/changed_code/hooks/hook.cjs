@@ -35,9 +35,10 @@ function reportFile({ number, changed, lines, known }, functions) {
   ranges.sort((a, b) => b.startOffset - a.startOffset || a.endOffset - b.endOffset || b.count - a.count);
   for (const line of changed) {
     const around = outerFirst.filter(({ first, last }) => first <= line && line <= last);
-    // A callback of one line belongs to the function around it.
-    const owner = around.reduce((outer, inner) => (outer.first && inner.first === inner.last ? outer : inner));
     const code = offsets[line - 1] + Math.max(0, lines[line - 1].search(/[^\s})\]]/));
+    // A callback of one line belongs to the function around it, and so does the call that passes a longer one.
+    const isPassed = ({ first, last, from }) => first === last || code < from;
+    const owner = around.reduce((outer, inner) => (outer.first && isPassed(inner) ? outer : inner));
     const offset = Math.min(Math.max(code, owner.from), owner.to - 1);
     const range = ranges.find(({ startOffset: from, endOffset: to }) => owner.from <= from && from <= offset && offset < to);
     report("line", number, line, range && range.count ? 1 : 0, owner.first, owner.name.replace(/^<.*|\s/g, " ").trim());

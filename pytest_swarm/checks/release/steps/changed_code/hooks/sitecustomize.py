@@ -14,10 +14,9 @@ from typing import Any
 _FOLDER = os.path.dirname(__file__)
 _NAMES = set(os.listdir(f"{_FOLDER}/wanted"))
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
-_IS_FUNCTION = 1  # a flag of code objects
 _TOOL = 4
-_waiting: dict[str, dict[tuple[Any, ...], tuple[range, int]]] = {}
-"""By file, each report that is not yet due, with the lines of its statement and the first line of its function."""
+_waiting: dict[str, dict[tuple[Any, ...], tuple[range, int, str]]] = {}
+"""By file, each report that is not yet due, with its statement's lines, its function's first line, and its scope."""
 
 
 def _report(*fields: object) -> None:
@@ -25,16 +24,17 @@ def _report(*fields: object) -> None:
         report.write("\t".join(map(str, fields)).encode() + b"\n")
 
 
-def _statements(parent: ast.AST, start: int, name: str) -> Iterator[tuple[ast.AST, range, int, str]]:
-    """Yield each statement with its lines and its function, before the statements within it."""
+def _statements(parent: ast.AST, start: int, name: str, scope: str) -> Iterator[tuple[ast.AST, range, int, str, str]]:
+    """Yield each statement with its lines, its function and the name of its code object, before those within it."""
     for node in ast.iter_child_nodes(parent):
         function = start, name
+        inner = node.name if isinstance(node, (*_FUNCTIONS, ast.ClassDef)) else scope
         if isinstance(node, (ast.stmt, ast.ExceptHandler)):
             first = min(each.lineno for each in [node, *getattr(node, "decorator_list", ())])
             function = (first, node.name) if isinstance(node, _FUNCTIONS) else function
-            yield (node, range(first, (node.end_lineno or first) + 1), *function)
+            yield (node, range(first, (node.end_lineno or first) + 1), *function, inner)
         if not isinstance(node, ast.expr):
-            yield from _statements(node, *function)
+            yield from _statements(node, *function, inner)
 
 
 def _never_runs(node: ast.AST) -> bool:
@@ -50,12 +50,12 @@ def _load(path: str) -> None:
             changed, source = wanted.readline().split(), wanted.read()
             if source != loaded.read():
                 continue
-        innermost = {line: each for each in _statements(ast.parse(source), 0, "") for line in each[1]}
+        innermost = {line: each for each in _statements(ast.parse(source), 0, "", "<module>") for line in each[1]}
         for line in innermost.keys() & map(int, changed):
-            node, lines, start, name = innermost[line]
+            node, lines, start, name, scope = innermost[line]
             if not _never_runs(node):
                 _report("line", number, line, 0, start, name)
-                _waiting[path]["line", number, line, 1, start, name] = lines, start
+                _waiting[path]["line", number, line, 1, start, name] = lines, start, scope
         _report("loaded", number)
 
 
@@ -70,10 +70,9 @@ def _is_wanted(path: str) -> bool:
 
 def _on_line(code: CodeType, line: int) -> None:
     waiting = _waiting[code.co_filename]
-    # A function's first line also runs when it is only defined.
-    running = code.co_firstlineno if code.co_flags & _IS_FUNCTION else 0
-    for fields, (lines, start) in waiting.copy().items():
-        if line in lines and running >= start:
+    # Other code objects run a function's first line too: to define it, or to evaluate its annotations.
+    for fields, (lines, start, scope) in waiting.copy().items():
+        if line in lines and code.co_name == scope and code.co_firstlineno >= start:
             waiting.pop(fields, None)
             _report(*fields)
 
@@ -118,8 +117,18 @@ def _trace() -> None:
     sys.addaudithook(on_audit)
 
 
+def _on_launch(event: str, arguments: tuple[Any, ...]) -> None:
+    """Notice a launcher that puts a `sitecustomize` first. If that loads this one, its program reports again."""
+    if event in ("os.exec", "subprocess.Popen"):
+        folders = str((arguments[-1] or os.environ).get("PYTHONPATH", "")).partition(_FOLDER)[0].split(os.pathsep)
+        if any(os.path.exists(f"{folder}/sitecustomize.py") for folder in folders if folder):
+            _report("process", "python", os.getpid(), 0)
+
+
 _IS_SUPPORTED = hasattr(sys, "addaudithook")  # since 3.8
 _report("process", "python", os.getpid(), "inf" if _IS_SUPPORTED else 0)
+if _IS_SUPPORTED:
+    sys.addaudithook(_on_launch)
 if hasattr(sys, "monitoring"):
     _monitor(sys.monitoring)
 elif _IS_SUPPORTED:

@@ -97,7 +97,7 @@ def test_python_reports_threads_and_forks_despite_a_kill(tmp_path, python, argum
     program = Program(tmp_path, "shop.py", PYTHON)
 
     assert program.run(python, *arguments) == ""
-    program.assert_as_commented({"price": True, "refund": False, "ship": True, "inner": False, "in_child": True})
+    program.assert_as_commented({"price": False, "refund": False, "ship": False, "inner": False, "in_child": True})
 
 
 @pytest.mark.parametrize("python", PYTHONS)
@@ -112,6 +112,36 @@ def test_a_thread_that_python_has_not_traced_is_never_missed_silently(tmp_path, 
     program.run(python, "shop.py")
 
     assert ((0, 4) in program.reports.ran) == program.is_complete
+
+
+@pytest.mark.parametrize("python", PYTHONS)
+def test_only_a_call_runs_a_function(tmp_path, python):
+    source = """\
+import inspect  # ran
+def pay(cents: int, key=lambda: 1) -> int:  # missed
+    return cents  # missed
+def form():  # ran
+    class Meta:  # ran
+        fields = ()  # ran
+inspect.signature(pay).parameters["key"].default(), form()  # ran
+"""
+    program = Program(tmp_path, "shop.py", source)
+
+    assert program.run(python, "shop.py") == ""
+    program.assert_as_commented({"pay": False, "form": True})
+
+
+@pytest.mark.parametrize("loads_hook", [False, True])
+def test_a_launcher_that_hides_the_hook_leaves_the_report_incomplete(tmp_path, loads_hook):
+    program = Program(tmp_path, "shop.py", "print('shop')")
+    (tmp_path / "lib").mkdir()
+    chain = "import sys\ndel sys.path[0]\n"
+    chain += "del sys.modules['sitecustomize']\nimport sitecustomize"
+    (tmp_path / "lib/sitecustomize.py").write_text(chain if loads_hook else "")
+    launcher = "import os, sys; os.environ['PYTHONPATH'] = 'lib:' + os.environ['PYTHONPATH']"
+
+    assert program.run(sys.executable, "-c", f"{launcher}; os.execl(*[sys.executable] * 2, 'shop.py')") == "shop\n"
+    assert program.is_complete is loads_hook
 
 
 def test_the_own_sitecustomize_of_an_image_still_runs(tmp_path):
@@ -188,7 +218,7 @@ def test_ruby_reports_threads_and_forks_despite_a_kill(tmp_path, arguments):
 
     assert program.run("ruby", *arguments) == ""
     blocks = {"define_method(*) do *": True, "LATER = -> { * } *": False}
-    program.assert_as_commented({"price": True, "refund": False, "short": False, **blocks})
+    program.assert_as_commented({"price": False, "refund": False, "short": False, **blocks})
 
 
 JAVASCRIPT = """\
@@ -196,7 +226,7 @@ const note = "é😀";  // ran
 async function price(cents) {  // ran
   /* a comment
    */
-  await new Promise((resolve) => setTimeout(resolve, 1));  // ran
+  await new Promise((resolve) => setImmediate(resolve));  // ran
   if (cents < 0) {  // ran
     throw new Error(  // missed
       "negative");  // missed
@@ -210,7 +240,7 @@ class Order {  // ran
     return 2;  // missed
   }
 }
-class Cart {  // missed
+class Cart {
   total = 0;  // missed
   add() { return 3; }  // missed
 }
@@ -235,7 +265,25 @@ def test_node_reports_when_that_is_due_and_at_its_exit(tmp_path, name):
         process.send_signal(12)
 
     handler = "process.on(*, () => { *"
-    program.assert_as_commented({"price": True, "refund": False, "ship": False, "class Cart { *": False, handler: True})
+    program.assert_as_commented({"price": False, "refund": False, "ship": False, "class Cart {": False, handler: True})
+
+
+def test_a_call_that_passes_a_callback_has_run(tmp_path):
+    source = """\
+function total() {  // ran
+  return Promise.resolve().catch((error) => {  // ran
+    console.error(error);  // missed
+  });
+}
+total().catch((failure) => {
+  console.error(failure);  // missed
+});
+"""
+    program = Program(tmp_path, "shop.js", source)
+
+    assert program.run("node", "shop.js") == ""
+    callbacks = {"return ...": False, "total().catch((failure) => {": False}
+    program.assert_as_commented({"total": True, **callbacks})
 
 
 def test_a_source_that_node_transpiles_as_it_loads_is_not_reported(tmp_path):

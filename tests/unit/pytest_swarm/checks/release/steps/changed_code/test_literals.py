@@ -4,6 +4,13 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.changed_code import ChangedSource, TracedFile
 from pytest_swarm.checks.release.steps.changed_code.coverage import FileChange, HookReports
+from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import compare_without_git
+
+
+@pytest.fixture(autouse=True)
+def without_git(monkeypatch):
+    compare_without_git(monkeypatch)
+
 
 LONG = "a\nb\nc\nd\notter\ne\nf\ng\nh\n"
 """A hunk around its middle has neither quote."""

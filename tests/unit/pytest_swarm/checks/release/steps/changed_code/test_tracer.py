@@ -7,9 +7,13 @@ from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.stages.swarm.call_graph import Call
 from pytest_swarm.checks.release.steps.changed_code.coverage import HookReports, changes_of
 from pytest_swarm.checks.release.steps.changed_code.traces import hook_variables
-from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import SHOP, TracedStack
+from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import (
+    SHOP,
+    TracedStack,
+    compare_without_git,
+)
 
-ALL_RAN = "Ran 2 of 2 changed functions."
+ALL_RAN = "Ran 2 of 2 changed blocks."
 
 
 @pytest.mark.parametrize(
@@ -19,7 +23,7 @@ ALL_RAN = "Ran 2 of 2 changed functions."
         ({"server": [2], "worker": [4]}, ALL_RAN, "web sweep worker sweep"),
         ({"server": [2], "worker": [4], "diverted_sweeps": 1}, ALL_RAN, "web sweep worker sweep sweep"),
         ({"server": [2], "at_stop": [4]}, ALL_RAN, "web sweep worker sweep"),
-        ({"worker": [2]}, "Ran 1 of 2 changed functions; not run: `refund` (shop.py:4).", "web sweep worker sweep"),
+        ({"worker": [2]}, "Ran 1 of 2 changed blocks; not run: `refund` (shop.py:4).", "web sweep worker sweep"),
     ],
 )
 def test_the_tracer_goes_on_only_while_a_line_is_left(monkeypatch, script, line, steps):
@@ -45,7 +49,7 @@ def test_the_tracer_goes_on_only_while_a_line_is_left(monkeypatch, script, line,
 def test_a_line_that_may_have_run_unseen_is_unknown(monkeypatch, script, reason):
     audit = TracedStack(monkeypatch, server=[2], **script).trace()
 
-    assert str(audit) == "Ran 1 of 2 changed functions; unknown: shop.py."
+    assert str(audit) == "Ran 1 of 2 changed blocks; unknown: shop.py."
     assert reason in audit.files[0].unknown
     assert audit.metrics() == {}
 
@@ -53,7 +57,6 @@ def test_a_line_that_may_have_run_unseen_is_unknown(monkeypatch, script, reason)
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ({"sources": [ChangedSource("Main.java")]}, "only Python, Ruby and plain JavaScript are traced (Main.java)"),
         ({"with_runtime": []}, "no copy loaded the file as it is in the repository (shop.py)"),
         ({"obstacle": "Locust tasks fail"}, "Locust tasks fail (shop.py)"),
     ],
@@ -75,14 +78,24 @@ def test_a_release_without_changed_code_meets_any_limit(monkeypatch):
 def test_a_template_does_not_hide_what_is_known(monkeypatch):
     audit = TracedStack(monkeypatch, server=[2, 4], sources=[SHOP, ChangedSource("home.erb")]).trace()
 
-    assert (str(audit), audit.metrics()) == ("Ran 2 of 2 changed functions; unknown: home.erb.", {"code_not_run": 0})
+    assert (str(audit), audit.metrics()) == ("Ran 2 of 2 changed blocks; not traced: home.erb.", {"code_not_run": 0})
+
+
+@pytest.mark.parametrize(("path", "metrics"), [("Main.java", {}), ("config/app.yml", {"code_not_run": 0})])
+def test_other_files_are_named_as_not_traced(monkeypatch, path, metrics):
+    stack = TracedStack(monkeypatch, sources=[ChangedSource(path)])
+    audit = stack.trace()
+
+    assert (str(audit), audit.metrics(), stack.events) == (f"The changed code is not traced: {path}.", metrics, [])
 
 
 @pytest.mark.parametrize(
-    ("path", "new"), [("a.py", b"# why\n\nx = 1\r\n"), ("a.rb", b"x = 1\nend # if\n"), ("a.js", b"/**\n * why\n */\n")]
+    ("path", "new"), [("a.py", b"# why\n\nx = 1\r\n"), ("a.rb", b"x = 1\nend # if\n"), ("a.js", b"/**\n */\nx = 1\n")]
 )
-def test_comments_and_deleted_lines_are_no_change(path, new):
-    assert changes_of([ChangedSource(path, b"x = 1\ny = 2\n", new)]) == []
+def test_comments_are_no_change(monkeypatch, path, new):
+    compare_without_git(monkeypatch)
+
+    assert changes_of([ChangedSource(path, b"x = 1\n", new)]) == []
 
 
 def test_a_damaged_report_is_skipped():

@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import difflib
 import functools
 import time
 from collections.abc import Sequence
@@ -12,11 +13,12 @@ from pytest_swarm.analysis.audits.release.changed_code import ChangedSource
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.stages.swarm import stage
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
-from pytest_swarm.checks.release.steps.changed_code import tracer
+from pytest_swarm.checks.release.steps.changed_code import coverage, tracer
 from pytest_swarm.checks.release.steps.changed_code.coverage import HookReports
 from pytest_swarm.runtime import waiting
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.stack.git_diffs import Hunk
 
 SHOP = ChangedSource(
     "shop.py",
@@ -24,6 +26,14 @@ SHOP = ChangedSource(
     b"def price():\n    return a<b>c\ndef refund():\n    return 'correct-horse'\n",
 )
 FUNCTIONS = {2: "1\tprice", 4: "3\trefund"}
+
+
+def compare_without_git(patch):
+    def hunks_between(old, new):
+        changes = [each[1:] for each in difflib.SequenceMatcher(None, old, new).get_opcodes() if each[0] != "equal"]
+        return [Hunk(range(a + 1, b + 1), range(c + 1, d + 1)) for a, b, c, d in changes]
+
+    patch.setattr(coverage, "hunks_between", hunks_between)
 
 
 @dataclasses.dataclass
@@ -71,6 +81,7 @@ class TracedStack:
 
     def _replace_the_cluster(self):
         replace = self.patch.setattr
+        compare_without_git(self.patch)
         node = mock.MagicMock()
         node.client.api.inspect_image.return_value = {}
         node.client.api.kill = lambda *_: self.ran["web"].extend(self.at_stop)
