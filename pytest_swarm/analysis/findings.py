@@ -60,6 +60,7 @@ class Code(FindingKind):
         "the managers declared {nodes} down, although the test injected no fault: the host was probably overloaded; "
         "repeat the test with fewer nodes or on a quieter machine",
     )
+    SLOW_MACHINE = _INVALID, "{limits} cannot be judged, because the machine was short of CPU: use a quieter one"
     STAND_IN_LAGGED = (
         _INVALID,
         "the stand-in for IPVS applied a decision of Docker {lag:.2f} s late (limit: {limit:g} s), which can hide or "

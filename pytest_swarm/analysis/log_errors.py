@@ -182,6 +182,13 @@ def readable(line: str) -> str:
     return f"{entry.level.name} {quote}" if entry.level else quote
 
 
+def is_continuation(line: str) -> bool:
+    """Whether a line may go on with the message above it."""
+    return bool(line.strip()) and not (
+        FRAME.match(line) or _ACCESS.search(line) or levels_in(line) or TRACEBACK in line
+    )
+
+
 def may_be_handled(line: str) -> bool:
     """Whether it is an SQL error that applications provoke on purpose, such as a duplicate key."""
     return bool(_POSTGRES_ERROR.match(line)) and not shows_wrong_schema(line) and _MISSING_VALUE not in line

@@ -38,3 +38,5 @@ class StackFacts:
     """While the stack runs a git ref, a function that returns the counterpart of a path in its checkout."""
     changed_sources: Sequence[ChangedSource] = dataclasses.field(default=(), repr=False)
     """The code that the working tree has changed since that ref."""
+    source_paths: Sequence[str] = dataclasses.field(default=(), repr=False)
+    """All its files that a traceback may name."""

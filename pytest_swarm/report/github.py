@@ -152,6 +152,7 @@ def failure_annotations(summary: Summary, of_runs: Sequence[str], comparison: Co
         if annotation and has_failed(run) and run.test not in unexplained:
             annotated.add(run.test)
             lines.append(annotation)
+            lines += [line for line in map(_origin_annotation, run.problems) if line and line not in lines]
     for failure in summary.failed_tests or ():
         if failure.test not in annotated:
             lines.append(
@@ -160,6 +161,15 @@ def failure_annotations(summary: Summary, of_runs: Sequence[str], comparison: Co
     for message in comparison.regressions if comparison else ():
         lines.append(_error_command("", 0, "regression", message))
     return lines
+
+
+def _origin_annotation(problem: Problem) -> str:
+    """Mark the line of a traceback, if the new version has it."""
+    if not problem.origin or problem.origin.is_old or problem.is_allowed:
+        return ""
+    evidence = [each.text for each in problem.evidence if each.label in ("fails", "log", "details", "at")]
+    message = "\n".join([*evidence, *problem.origin.hunk])
+    return _error_command(problem.origin.path, problem.origin.line, problem.title, message)
 
 
 def error_commands(annotations: Sequence[str]) -> list[str]:

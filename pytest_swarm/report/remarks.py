@@ -12,6 +12,7 @@ from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word
 from pytest_swarm.verdict.text import footnotes, split_config, with_config
 
+_RATE = re.compile(r"\b\d+ of \d+\b")
 _NAMES_SHOWN = 4
 _DURATION = re.compile(r"(\d+(?:\.\d+)?) (m?s)\b")
 
@@ -34,7 +35,7 @@ class _Group(NamedTuple):
 
 
 class _Groups:
-    """Groups remarks that differ at most in their measured durations, and in the lines to paste."""
+    """Groups remarks that differ at most in their measured durations and rates, and in the lines to paste."""
 
     def __init__(self, texts_of_runs: Iterable[tuple[str, Sequence[str]]]) -> None:
         self._groups: dict[str, _Group] = {}
@@ -124,7 +125,7 @@ class SharedRemarks:
 
 def _key(text: str) -> str:
     sentence, _ = split_config(text)
-    return _DURATION.sub("", sentence)
+    return _RATE.sub("", _DURATION.sub("", sentence))
 
 
 def _longest_seconds(text: str) -> float:

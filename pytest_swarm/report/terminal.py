@@ -24,7 +24,7 @@ from pytest_swarm.report.results_table import duration, names_of_runs, names_of_
 from pytest_swarm.report.tables import aligned, table
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word
-from pytest_swarm.verdict.text import WIDTH, of_a_test
+from pytest_swarm.verdict.text import WIDTH, of_a_passed_test, of_a_test
 from swarm_loadgen.record import CLASSES, DUPLICATE
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ def _figures(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     if summary.runs or summary.without_load:
         figures = run_table(summary, is_verbose=is_verbose)
         yield figures
-        if "downtime" in figures.partition("\n")[0] and any(not run.lost for run in summary.runs):
+        if is_verbose and "downtime" in figures.partition("\n")[0] and any(not run.lost for run in summary.runs):
             yield _DOWNTIME
     yield from stand_in_footnote(summary.runs)
     if repeated := repetition_table(summary.runs):
@@ -170,6 +170,8 @@ def run_lines(
     """
     conclusion, untested = brief or (run.concluded, ())
     limits, problems = ([], []) if is_explained else (run.broken, run.problems)
+    if brief and result_word(run) == Word.PASSED:
+        return of_a_passed_test(shown_conclusion(run, conclusion), problems, untested)
     lines = of_a_test(result_word(run), shown_conclusion(run, conclusion), limits, problems, untested)
     if brief:
         return lines

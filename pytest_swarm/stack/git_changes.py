@@ -7,8 +7,9 @@ import textwrap
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.audits.release.changed_code import RUNTIMES, ChangedSource
+from pytest_swarm.analysis.audits.release.changed_code import ChangedSource
 from pytest_swarm.analysis.audits.release.commits import ChangedFiles, Commit, Commits
+from pytest_swarm.analysis.tracebacks import SUFFIXES
 from pytest_swarm.stack.file_kinds import may_be_released, may_change_services
 from pytest_swarm.stack.git import commit_of, git
 from pytest_swarm.stack.git_diffs import renames
@@ -33,12 +34,18 @@ def list_changes(paths: Sequence[Path]) -> ChangedFiles:
     return ChangedFiles(len(paths), tuple(printable(path.as_posix()) for path in ordered[:_FILES_LISTED]))
 
 
+def list_sources(export: Path) -> tuple[str, ...]:
+    return tuple(
+        printable(path.relative_to(export).as_posix()) for path in export.rglob("*") if path.suffix in SUFFIXES
+    )
+
+
 def read_sources(old: Path, new: Path, paths: Sequence[Path]) -> Iterator[ChangedSource]:
     """Yield the changed code and settings of two exports, without migrations: those run once, outside the services."""
     code = [path for path in paths if may_change_services(path)]
-    before = {path: (old / path).read_bytes() for path in code if path.suffix in RUNTIMES and (old / path).is_file()}
+    before = {path: (old / path).read_bytes() for path in code if path.suffix in SUFFIXES and (old / path).is_file()}
     kept = [path for path in code if (new / path).is_file()]
-    after = {path: (new / path).read_bytes() for path in kept if path.suffix in RUNTIMES}
+    after = {path: (new / path).read_bytes() for path in kept if path.suffix in SUFFIXES}
     removed = {path: before[path] for path in before.keys() - after.keys()}
     earlier = renames(removed, {path: after[path] for path in after.keys() - before.keys()})
     for path in kept:

@@ -37,7 +37,7 @@ from pytest_swarm.stack.changes import (
 from pytest_swarm.stack.discovery import files_in
 from pytest_swarm.stack.file_kinds import may_be_migration
 from pytest_swarm.stack.git import BaseCommit, base_of, git
-from pytest_swarm.stack.git_changes import list_changes, read_commits, read_sources
+from pytest_swarm.stack.git_changes import list_changes, list_sources, read_commits, read_sources
 from pytest_swarm.stack.git_export import (
     copy_working_tree,
     export_commit,
@@ -261,7 +261,8 @@ def built_versions(
         differing = changed_files(before, after)
         names = _names(old.base, commits, before, after, request, differing)
         release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)
-        release = dataclasses.replace(release, changed_sources=tuple(read_sources(old.root, new.root, differing)))
+        sources = tuple(read_sources(old.root, new.root, differing))
+        release = dataclasses.replace(release, changed_sources=sources, source_paths=list_sources(new.root))
         explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
         yield GitVersions((old, new), old_files, release, bool(changed), explain)
 

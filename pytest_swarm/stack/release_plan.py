@@ -39,6 +39,7 @@ class ReleaseRequest:
     old_tree: Callable[[Path], Path] | None = None
     """If the old version is a git ref, this returns the counterpart of a path in its checkout."""
     changed_sources: tuple[ChangedSource, ...] = dataclasses.field(default=(), repr=False)
+    source_paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     command_service: str = ""
     """Where the commands of the first deploy ran, if it had any. `migrate` then runs in the same way."""
     replaces_entrypoint: bool = False

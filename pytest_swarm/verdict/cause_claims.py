@@ -46,8 +46,9 @@ def claim_of_audited(problem: SkewProblem | SweepProblem, proof: Proof) -> Claim
     causes = [kind] if isinstance(kind, SkewCause) else CAUSES_BY_CODE[kind]
     traits = functools.reduce(operator.and_, (cause.traits for cause in causes))
     title = Message("{problem.message}", problem=problem)
-    fix = sentence(problem.fix) if problem.fix else ""
-    return Claim(ProblemCause(kind), Rank.RELEASE, problem.cause, title, proof.with_fix(fix), traits=traits)
+    return Claim(
+        ProblemCause(kind), Rank.RELEASE, problem.cause, title, proof.with_fix(sentence(problem.fix)), traits=traits
+    )
 
 
 def known_errors(harms: Sequence[Harm]) -> Iterator[Claim]:

@@ -136,7 +136,7 @@ def _in_order(run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield from explainer.remarks(run, dialect)
     for finding in run.findings:
         if finding.kind is Code.NO_REQUEST_IDS:
-            yield Section.NOTE.routine(finding.message.render(dialect), untested="duplicates")
+            yield Section.NOTE.routine(finding.message.render(dialect))
         elif finding.severity is Severity.NOTE and finding.kind not in {*warning_kinds, *COMMON_LIMITS}:
             yield Section.NOTE(finding.message.render(dialect))
     for verdict in unmeasured_beside_harm(run):

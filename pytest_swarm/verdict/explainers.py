@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.budget import HIDDEN_KEY, format_figure
@@ -13,7 +13,7 @@ from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, counted_losses
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.cpu_pressure import describe_shortage
-from pytest_swarm.analysis.findings import Code, FindingKind
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.differences import DifferenceCode
@@ -31,11 +31,8 @@ from pytest_swarm.verdict.text import with_config
 from pytest_swarm.verdict.wording import Versions
 from swarm_loadgen.ids import path_without_ids
 
-COMMON_LIMITS: Mapping[FindingKind, str] = {
-    Code.NO_REQUEST_LOG: "duplicates",
-    Code.NO_VERSION_HEADER: "which version responded",
-}
-"""What each leaves untested. Most services have these limits, so only a pass states them, and last."""
+COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
+"""Most services have these limits, so only a pass states them, and last."""
 _HIDDEN = "swarmd hides losses that Docker's swarm mode would have."
 _NO_ASSETS = Message("the page's scripts and styles were not requested: test them with {use.assets:True}")
 
@@ -61,8 +58,8 @@ class LossesExplainer(Explainer):
             yield Section.CLOSING_NOTE.routine(_NO_ASSETS.render(dialect), untested="assets")
         yield Section.CLOSING_NOTE.routine(resolution_line(run.ledger))
         for finding in run.findings:
-            if untested := COMMON_LIMITS.get(finding.kind):
-                yield Section.CLOSING_NOTE.routine(finding.message.render(dialect), untested=untested)
+            if finding.kind in COMMON_LIMITS:
+                yield Section.CLOSING_NOTE.routine(finding.message.render(dialect))
 
 
 class OrchestrationExplainer(Explainer):

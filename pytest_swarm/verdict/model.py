@@ -47,6 +47,20 @@ class Evidence(Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
+class Origin(_VerdictPart, frozen=True, kw_only=True):
+    """The frame of the project in the traceback of a problem: the innermost changed one, or else the innermost one."""
+
+    path: str
+    line: int
+    is_changed: bool = False
+    is_old: Annotated[bool, Meta(description="Whether the line is that of the old version.")] = False
+    hunk: Annotated[tuple[str, ...], Meta(description="The diff around a changed line, with its literals masked.")] = ()
+
+    def __str__(self) -> str:
+        what = "which this release changes" if self.is_changed else "the project's innermost frame"
+        return f"{self.path}:{self.line}{' of the old version' * self.is_old}, {what}"
+
+
 class Problem(_VerdictPart, frozen=True, kw_only=True):
     """The lost requests, failed routes and tests, exceptions, crashes and schema changes that have one cause."""
 
@@ -64,6 +78,7 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
     already_in: Annotated[
         str, Meta(description="The name of a release's old version, if that is known to have the problem too.")
     ] = ""
+    origin: Origin | UnsetType = UNSET
 
     @property
     def heading(self) -> str:

@@ -6,6 +6,8 @@ import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from msgspec import UNSET
+
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.budget import (
     DNS_KEYS,
@@ -22,7 +24,7 @@ from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
-from pytest_swarm.analysis.findings import Code, FindingKind, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 from pytest_swarm.verdict.acceptance import accepting_line, judging_keys, line_for
 from pytest_swarm.verdict.cause_claims import known_errors
@@ -50,8 +52,10 @@ _ORDER = {
     "service": 5,
     "sql": 5,
     "log": 6,
-    "test": 7,
-    "requests": 7,
+    "details": 7,
+    "at": 8,
+    "test": 9,
+    "requests": 9,
 }
 """Other labels follow these. The requests before a failure stay with their test."""
 _CLOSE_CLEANLY = "On the stop signal, close each WebSocket with code 1001 and end each stream, and then exit."
@@ -197,6 +201,19 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     yield draft
 
 
+def slow_machine(run: Measured) -> list[RunFinding]:
+    """Return why the run is invalid, if it exceeds only latency limits, and the verdict blames the machine for that."""
+    limits = [verdict for verdict in run.broken if is_latency_key(verdict.key) and verdict.seen]
+    has_stall = any(finding.kind is Code.STALLED_DURING_MIGRATION for finding in run.findings)
+    if run.service is None or run.status is not Status.OVER_BUDGET or limits != list(run.broken) or has_stall:
+        return []
+    limit = min(verdict.allowed for verdict in limits)
+    cause = cause_of_slow_requests(run.ledger, run.operations, limit)
+    if (cause and cause.is_observed) or not cpu_shortage(run.ledger, run.service.cpu_samples, limit):
+        return []
+    return [Code.SLOW_MACHINE(limits=listed(verdict.key for verdict in limits))]
+
+
 def _cause_of_latency(run: Measured) -> tuple[list[Evidence], Proof | None]:
     limits = [verdict.allowed for verdict in run.broken if is_latency_key(verdict.key)]
     is_explained = any(finding.kind is Code.STALLED_DURING_MIGRATION for finding in run.findings)
@@ -244,6 +261,7 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions, dialect: Dialec
         affects=tuple(step for step in Step if step in draft.steps),
         is_allowed=_is_allowed(draft, run),
         already_in=already_in,
+        origin=draft.origin or UNSET,
     )
 
 

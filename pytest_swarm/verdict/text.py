@@ -16,6 +16,7 @@ from swarm_loadgen.masking import without_runner_commands
 
 WIDTH = 100
 PASS_LINES = 5
+TEST_PASS_LINES = 8
 _PROBLEMS_SHOWN = 5
 _FIRST_LINES = 12
 """The first problem and its fix are within these."""
@@ -118,14 +119,39 @@ def of_a_test(
     lines = [*header(conclusion, word=word), *_totals(conclusion)]
     lines += [line for limit in limits for line in _paragraph(limit, "over budget: ")]
     lines += problem_lines(problems, is_cut=True)
+    lines += [*footnotes(_with_joined_facts(conclusion)), *_left_out(untested)]
+    return [line.text for line in lines if line.text]
+
+
+def of_a_passed_test(conclusion: Conclusion, problems: Sequence[Problem], untested: Sequence[str]) -> list[str]:
+    """Return a pass without -v, in `TEST_PASS_LINES` besides its warnings. Its facts give way first."""
+    head = header(conclusion)
+    head += map(
+        Styled, [*_wrap(conclusion.totals, most=3), *_wrap(conclusion.changed_code or "", most=2, hanging="  ")]
+    )
+    shown = structs.replace(conclusion, warnings=(), acceptance=())
+    while True:
+        omitted = len(conclusion.facts) + len(conclusion.notes) - len(shown.facts) - len(shown.notes)
+        rest = [*footnotes(_with_joined_facts(shown)), *_left_out(untested, omitted, most=1)]
+        if len(head) + len(rest) <= TEST_PASS_LINES or not (shown.facts or shown.notes):
+            break
+        shown = structs.replace(shown, facts=shown.facts[:-1], notes=shown.notes if shown.facts else shown.notes[:-1])
+    return [line.text for line in (*head, *warnings(conclusion, problems), *_acceptance(conclusion), *rest)]
+
+
+def _with_joined_facts(conclusion: Conclusion) -> Conclusion:
     facts = list(conclusion.facts)
     joined = []
     while facts:
         joined.append(_take_line(facts))
-    lines += footnotes(structs.replace(conclusion, facts=tuple(joined)))
-    if untested:
-        lines += _paragraph(f"{', '.join(untested)} (see -v)", "not tested: ")
-    return [line.text for line in lines if line.text]
+    return structs.replace(conclusion, facts=tuple(joined))
+
+
+def _left_out(untested: Sequence[str], omitted: int = 0, most: int | None = None) -> list[Styled]:
+    more = counted(omitted, "more note") if omitted else ""
+    if not untested:
+        return [Styled(f"-v shows {more}.")] if more else []
+    return _paragraph(f"{', '.join(untested)} (see -v{more and ' for '}{more})", "not tested: ", most)
 
 
 def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Problem], details: Iterable[str]) -> str:
@@ -214,6 +240,8 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
             yield from _labelled(label, [line for pair in same for line in _evidence_lines(*pair)], Style.LABEL)
         config = [f"  {line}" for line in problem.config.splitlines()]
         yield from _labelled("fix", [*fix, *config], Style.GOOD)
+        hunk = problem.origin.hunk if problem.origin else ()
+        yield from _labelled("diff", (without_runner_commands(line[:_TEXT_WIDTH]) for line in hunk), Style.LABEL)
         if problem.accept:
             yield from _labelled("accept", _accept_lines(problem.accept, is_cut=is_cut), Style.LABEL)
         elif problem.accepted_by:
@@ -245,7 +273,7 @@ def _allotted(problem: Problem, lines: int) -> list[tuple[Evidence, int | None]]
 def _line_claims(problem: Problem) -> Iterator[Evidence]:
     """Yield evidence once for each line that it may take, the most important line first."""
     first, others = problem.first_and_other_evidence()
-    first.sort(key=lambda evidence: evidence.label != "log")
+    first.sort(key=lambda evidence: evidence.label not in ("log", "details", "at"))
     others = [evidence for evidence in others if evidence.label not in ("requests", "test", "when")]
     long = [evidence for evidence in first if len(evidence.text) > _TEXT_WIDTH and evidence.label != "requests"]
     # The main evidence, usually the exception, and a second line for the first long text.

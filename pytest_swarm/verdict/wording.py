@@ -93,4 +93,4 @@ def capitalized(text: str) -> str:
 
 
 def sentence(text: str) -> str:
-    return f"{capitalized(text)}."
+    return text and f"{capitalized(text)}."

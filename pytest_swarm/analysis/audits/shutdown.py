@@ -6,6 +6,7 @@ import enum
 import re
 import textwrap
 from collections.abc import Iterator, Mapping
+from http import HTTPStatus
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, structs
@@ -193,7 +194,8 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if self.fault is not None:
             return f"{subject} {self.fault.verb} requests: {self.fault.title}"
         which = " in two of three stops" if self.stops[0].abandoned else ""
-        return f"{subject} was graceful for {self.request}{which}: {self.stops[-1]}"
+        status = f" (status {self.status})" if self.status >= HTTPStatus.BAD_REQUEST else ""
+        return f"{subject} was graceful for {self.request}{status}{which}: {self.stops[-1]}"
 
     def evidence(self) -> list[tuple[str, str]]:
         """Return the observations behind a fault, each with a label."""

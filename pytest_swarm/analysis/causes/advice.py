@@ -121,7 +121,7 @@ class Cause(Enum):
         if isinstance(what, SkewCause):
             cause.skew = what
             cause.message = what.message
-            cause.advice = f"{what.fix[0].upper()}{what.fix[1:]}."
+            cause.advice = what.fix and f"{what.fix[0].upper()}{what.fix[1:]}."
         else:
             cause.skew = None
             cause.message = what

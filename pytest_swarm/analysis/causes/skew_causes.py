@@ -138,7 +138,7 @@ class SkewCause(enum.StrEnum):
     )
     OLD_SESSIONS = (
         "the new version rejects sessions or tokens that the old version issues",
-        "accept those sessions until they have expired: keep their cookie's name, signing key, format and store",
+        "accept those sessions until they have expired: keep their format, key and store, and any cookie's name",
         "new",
     )
     MIXED_SESSIONS = "one version rejects the sessions of the other", _SHARE_SESSIONS
@@ -193,8 +193,7 @@ class SkewCause(enum.StrEnum):
     )
     OWN_FAULT = (
         "the new version fails by itself",
-        "correct the new version or its configuration; if it changes this request on purpose, serve the old form too, "
-        "until no client sends it",
+        "if it changes this request on purpose, serve the old form too, until no client sends it",
         "new",
     )
     SERVICES = (
@@ -234,14 +233,6 @@ class SkewCause(enum.StrEnum):
         "keep the fields and values that clients read, and add the new ones beside them",
         "new",
     )
-    NEW_VERSION = (
-        "the new version returns errors or unexpected responses",
-        "correct the error that its log or response shows",
-        "new",
-    )
-    NEW_JOBS = "jobs fail on the new version", "correct the error that the worker's log shows", "new"
-    NEW_ERRORS = (
-        "a service logs a new error on the new version",
-        "correct that error; if it is harmless, allow it with the budget key errors_logged",
-        "new",
-    )
+    NEW_VERSION = "the new version returns errors or unexpected responses", "", "new"
+    NEW_JOBS = "jobs fail on the new version", "", "new"
+    NEW_ERRORS = "a service logs a new error on the new version", "", "new"

@@ -53,7 +53,7 @@ def migration_stalls(
         more = len(stalls) - 1
         had_no_lock = (audited or {}).get(LOCK_KEY) == 0
         shortage = describe_shortage(cpu_samples, [(migration.started, migration.finished) for migration in migrations])
-        if had_no_lock and shortage:
+        if shortage and not (audited or {}).get(LOCK_KEY):
             yield Code.STALLED_WITHOUT_CPU(route=name, seconds=seconds, shortage=shortage)
             return
         yield Code.STALLED_DURING_MIGRATION(

@@ -24,6 +24,7 @@ from pytest_swarm.checks.shutdown.observation import SLOW_SECONDS, ObservedStop
 from pytest_swarm.checks.shutdown.processes import ObservedProcess
 from pytest_swarm.checks.shutdown.server_fixes import Remedy, ServerFixes
 from pytest_swarm.checks.shutdown.server_settings import setting_of
+from pytest_swarm.runtime.messages import counted
 
 _CUTS_AND_STAYS = "the server cuts its requests at once, and then does not exit"
 _NO_HANDLER = "the server ignores the signal, because it is PID 1 and has no handler"
@@ -198,7 +199,7 @@ def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
             seconds = stop.cut_suspensions[0].ended
             return f"cut a request whose handler was waiting for a dependency, after {seconds:.2f} s"
         case ShutdownCause.EXITS_AT_ONCE if stop.abandoned == len(stop.lost_suspensions):
-            return f"cut every slow client, after {stop.first_loss:.2f} s"
+            return f"cut {counted(stop.abandoned, 'slow client')}, after {stop.first_loss:.2f} s"
         case ShutdownCause.EXITS_AT_ONCE:
             return f"closed the connections of requests that it had read, after {stop.first_loss:.2f} s"
         case ShutdownCause.KEEP_ALIVE:
@@ -225,7 +226,7 @@ def _errors(stop: ObservedStop) -> str:
     if stop.errors:
         return f"returned status {stop.errors[0].status} for requests that it had read before the signal"
     if statuses := list(stop.trapped_clients.values()):
-        return f"kept connections open, and returned status {statuses[0]} for every request on them"
+        return f"kept connections open, and returned status {' or '.join(map(str, sorted(set(statuses))))} on them"
     return f"returned status {stop.failed_suspensions[0].status} for a request that had begun before the signal"
 
 

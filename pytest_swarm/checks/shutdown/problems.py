@@ -117,7 +117,7 @@ def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterato
     rehearsed = run.audits.rehearsal.of_service(audit.service) if run.audits.rehearsal else None
     for limit in audit.limits(dialect, are_streams_tested=rehearsed is not None and rehearsed.has_tested_stop):
         if isinstance(limit, Detail):
-            yield Section.NOTE.routine(prefix + limit, untested="long or background work at a stop")
+            yield Section.NOTE.routine(prefix + limit)
         else:
             yield Section.NOTE(prefix + limit)
 

@@ -20,7 +20,7 @@ _Ran = Annotated[bool | None, Meta(description="Null if that is unknown, or does
 
 
 class ChangedSource(NamedTuple):
-    """Both versions of a file with code. They are empty if no runtime can report on it."""
+    """Both versions of a file with code. They are empty if no traceback can name it."""
 
     path: str
     old: bytes = b""
@@ -67,6 +67,7 @@ class TracedFile(Struct, frozen=True, forbid_unknown_fields=True):
     not_traced: Annotated[
         tuple[str, ...], Meta(description="Its path if no hook can trace it, or its first changed constant.")
     ] = ()
+    changed_lines: Annotated[tuple[int, ...], Meta(description="A deleted line changes one of its block.")] = ()
 
 
 class ChangedCodeAudit(Audit, frozen=True, kw_only=True):

@@ -114,6 +114,12 @@ class Example(Struct, frozen=True, omit_defaults=True):
     is_foreign: Annotated[bool, Meta(description="Whether only the other version accepts these fields.")] = False
     is_sql: Annotated[bool, Meta(description="Whether a database has logged it.")] = False
     may_be_handled: Annotated[bool, Meta(description="Whether the application may have recovered from it.")] = False
+    period: Annotated[tuple[float, float] | None, Meta(description="When a failed request began and ended.")] = None
+    during: Annotated[str, Meta(description="The route whose failed request has logged this error.")] = ""
+    details: Annotated[str, Meta(description="The further lines of a logged error's message.")] = ""
+    frames: Annotated[
+        tuple[tuple[str, int], ...], Meta(description="Its files and lines in the project, inside out.")
+    ] = ()
 
     @property
     def is_rejection(self) -> bool:

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProbl
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.release.judging.causes import as_observed
 from pytest_swarm.checks.release.judging.reasons import Reason, Reasons, unexplained
+from pytest_swarm.verdict.wording import capitalized
 from swarm_loadgen.ids import without_ids
 from swarm_loadgen.sweep.messages import start_of
 
@@ -33,6 +34,8 @@ class _Group:
     errors: list[ServiceError] = dataclasses.field(default_factory=list)
     crashes: list[str] = dataclasses.field(default_factory=list)
     jobs: list[Cell] = dataclasses.field(default_factory=list)
+    opposite: SkewCause | None = None
+    """The fault in the other direction, which has a fix of its own."""
 
 
 class _Groups:
@@ -44,6 +47,13 @@ class _Groups:
         whole = _PART_OF.get(reason.cause, reason.cause), reason.cure
         key = whole if whole in self.by_cause and reason.has_fix else (reason.cause, reason.cure)
         return self.by_cause.setdefault(key, _Group(reason))
+
+    def of_route(self, error: Cell) -> _Group | None:
+        """Return the group of the failed request during which an error was logged."""
+        groups = (group for group in self.by_cause.values() if error.example.during and error.state in group.states)
+        return next(
+            (group for group in groups if error.example.during in {each.route for each in group.failures}), None
+        )
 
     def of_sessions(self) -> list[_Group]:
         """Return the rejected sessions. A task that changes versions takes its session along."""
@@ -64,8 +74,10 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell], reasons: Reason
     # An error that one version has logged with a failed request has that cause in the other version too.
     explained = {cell.key: firsts[cell.state] for cell, _ in errors if cell.state in firsts}
     for cell, error in errors:
-        of_request = None if error.is_of_job else firsts.get(cell.state, explained.get(cell.key))
-        group = of_request or groups.of(_reason_of_error(_mirror_of(cell, error, failed) or cell, failed, reasons))
+        of_request = groups.of_route(cell) or firsts.get(cell.state) or explained.get(cell.key)
+        group = (None if error.is_of_job else of_request) or groups.of(
+            _reason_of_error(_mirror_of(cell, error, failed) or cell, failed, reasons)
+        )
         group.states.update(error.states)
         if cell.subject.aspect is Aspect.EXIT:
             group.crashes.append(cell.what)
@@ -109,6 +121,8 @@ def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], r
             homes += groups.of_sessions()
         group = group or next(iter(homes), None) or groups.of(found[failure])
         group.failures.append(failure)
+        if _PART_OF.get(cause := found[failure].cause) is group.reason.cause and cause.fix:
+            group.opposite = cause
         firsts.setdefault(first.state, group)
         if not failure.is_denied:
             by_symptom[symptom] = group
@@ -162,8 +176,10 @@ def _service_errors(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[tup
     crashed |= {(cell.state, cell.example.worker) for cell in failed if cell.subject.aspect is Aspect.JOB}
     # A process that has exited cannot repeat its last error, and a failed job shows that an error was not handled.
     last_words = [cell for cell in suspect if (cell.state, cell.subject.name) in crashed]
+    requests = {(cell.state, cell.example.route) for cell in failed if cell.example.route}
+    of_requests = [cell for cell in suspect if (cell.state, cell.example.during) in requests and cell not in last_words]
     kinds = defaultdict(list)
-    for cell in (*failed, *last_words):
+    for cell in (*failed, *last_words, *of_requests):
         if cell.subject.aspect in (Aspect.LOG, Aspect.EXIT):
             kinds[cell.key, cell.example.version].append(cell)
     return [(cells[0], service_error(cells[0], tuple(cell.state for cell in cells))) for cells in kinds.values()]
@@ -199,6 +215,9 @@ def _reason_of_error(cell: Cell, failed: Sequence[Cell], reasons: Reasons) -> Re
 def _problem(group: _Group) -> SweepProblem:
     cause = as_observed(group.reason.cause, has_requests=bool(group.failures), has_jobs=bool(group.jobs))
     reason = group.reason
+    fixes = [cause.fix] if reason.has_fix else []
+    if opposite := group.opposite:
+        fixes.append(f"{capitalized(opposite.message)}, too: {opposite.fix}")
     return SweepProblem(
         cause=CODES[cause],
         message=cause,
@@ -206,8 +225,8 @@ def _problem(group: _Group) -> SweepProblem:
         cure=reason.cure,
         proof=reason.proof,
         tried=reason.tried,
-        fix=cause.fix if reason.has_fix else "",
-        version=cause.version,
+        fix=". ".join(fixes),
+        version="" if opposite else cause.version,
         states=tuple(state for state in State if state in group.states),
         failures=tuple(group.failures),
         errors=tuple(group.errors),

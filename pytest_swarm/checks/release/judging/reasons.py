@@ -161,8 +161,9 @@ class Reasons:
         if conclusion.cure:
             return _of_parts(cell, conclusion)._replace(tried=tried)
         if conclusion.dependence is Dependence.NONE:
-            title = f"{_what(cell)} fails on the new version by itself, also in a fresh installation"
-            proof = f"failed {_times(conclusion.before)} with every store and volume fresh"
+            parts = listed(map(str, self._investigation.parts), most=len(self._investigation.parts))
+            title = f"{_what(cell)} fails on the new version by itself, also with fresh {parts}"
+            proof = f"failed {_times(conclusion.before)} with fresh {parts}"
             return Reason(SkewCause.OWN_FAULT, title, proof=proof, tried=tried)
         title = f"{_what(cell)} fails on the new version, and the run does not show why"
         hits_new_users = any(other.subject.visitor is Visitor.NEW for other in self._same_as(cell, State.NEW))
@@ -229,7 +230,7 @@ class Reasons:
         if EMPTIED in losses and is_refused and cell.example.status < 500:
             return True
         # A URL that fails here is still served by the old version, so its data exists.
-        is_stored = any(other.subject.aspect is Aspect.URL and other.example == cell.example for other in self._failing)
+        is_stored = any(other.subject.aspect is Aspect.URL and other.what == cell.what for other in self._failing)
         is_of_old_data = by_state in (SkewCause.OLD_DATA, SkewCause.OLD_USERS)
         return bool(losses & {LOST, EMPTIED}) and is_of_old_data and not is_stored
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeVar, cast
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.observations import Aspect, Row
+from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.judging.table import ObservationTable
@@ -35,6 +35,7 @@ class SweepAttempt(NamedTuple):
     has_failed_requests: bool = False
     expects_errors: bool = False
     """Whether the sweep has requested missing pages or assets, for which a server may log errors."""
+    failures: Sequence[Example] = ()
 
 
 class SweepMember:

@@ -51,7 +51,7 @@ def test_only_code_is_read_and_a_moved_file_keeps_its_old_version(tmp_path: Path
     write(tmp_path / "new", new)
 
     assert list(read_sources(tmp_path / "old", tmp_path / "new", sorted(map(Path, {*old, *new})))) == [
-        ("Main.java", b"", b""),
+        ("Main.java", b"d", b"D"),
         ("added.js", b"", b"f"),
         ("config/app.yml", b"", b""),
         ("lib/work.rb", b"b\n" * 9, b"b\n" * 9 + b"B"),

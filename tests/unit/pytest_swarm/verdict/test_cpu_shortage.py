@@ -12,6 +12,7 @@ from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.differences import Difference, DifferenceCode
 from pytest_swarm.measure.result import Result, Status
+from pytest_swarm.verdict.problems import slow_machine
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of
@@ -44,23 +45,26 @@ def slow_run(cpu_samples: list[CpuSample], *, held: float | None = None) -> Resu
     ledger = balance(records, [], split_into_phases(0.0, 50.0, [update]), len(records))
     run = load_run(ledger, [update], budget="p99=2s")
     assert run.service is not None
-    return replace(run, service=replace(run.service, cpu_samples=tuple(cpu_samples)))
+    run = replace(run, service=replace(run.service, cpu_samples=tuple(cpu_samples)))
+    return replace(run, findings=(*slow_machine(run), *run.findings))
 
 
-def test_the_limit_fails_and_the_verdict_names_the_machine() -> None:
+def test_a_limit_that_the_machine_breaks_makes_the_run_invalid() -> None:
     run = slow_run(samples(range(20, 27)))
 
     text = " ".join(run.explain().split())
 
-    assert run.status is Status.OVER_BUDGET
+    assert run.status is Status.INVALID
     assert "short of CPU during the slow requests: processes waited for its 2 cores 90% of the time" in text
     assert "Repeat the test on a machine with spare CPU" in text
     assert "start-first" not in text
 
 
 def test_requests_that_waited_for_a_task_keep_their_fix() -> None:
-    text = " ".join(slow_run(samples(range(20, 27)), held=2.9).explain().split())
+    run = slow_run(samples(range(20, 27)), held=2.9)
+    text = " ".join(run.explain().split())
 
+    assert run.status is Status.OVER_BUDGET
     assert "the machine was short of CPU" in text
     assert "Use the order start-first" in text
 

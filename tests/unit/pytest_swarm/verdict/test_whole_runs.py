@@ -11,7 +11,10 @@ import pytest
 from pytest_swarm.checks.recorded_run import result_of
 from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.verdict.conclusion import conclude, without_routine
+from pytest_swarm.verdict.outcome import Status
 from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.text import of_a_passed_test
 from tests.benchmarks.pull_requests.cases import select
 from tests.benchmarks.pull_requests.outcomes import mistake, read_outcome
 
@@ -32,6 +35,9 @@ def test_a_recording_keeps_its_problems(name):
 
     assert [problem.code for problem in problems] == CODES[name]
     assert result.expected_losses or {found.code for found in result.causes} <= set(CODES[name])
+    if result.status is Status.PASSED:
+        conclusion, untested = without_routine(result, conclude(result, problems, KEYWORDS), problems, KEYWORDS)
+        assert len(of_a_passed_test(msgspec.structs.replace(conclusion, warnings=()), [], untested)) <= 8
     if name in CASES:
         has_failed = not all(problem.is_allowed for problem in problems)
         run = {

@@ -25,6 +25,7 @@ from pytest_swarm.analysis.log_errors import (
 )
 from pytest_swarm.analysis.log_templates import Templates, words_in
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.analysis.tracebacks import details_after, entry_around, frames_in
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepAttempt, SweepObserver
 from pytest_swarm.cluster.confidential import OutputFilter
@@ -35,6 +36,8 @@ from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from pytest_swarm.stack.release import version_of
 
 _RESEMBLANCE = 0.7
+_LAG_SECONDS = 0.25
+_MAX_FRAMES = 20
 _READ_SECONDS = 20.0
 """The deadline for reading the logs. It is longer than for saving them: an unread log leaves its state untested."""
 
@@ -48,6 +51,8 @@ class StackLogs(SweepObserver):
         self._archive = stack.cluster.log_archive
         self._background = stack.observer(BackgroundWork)
         self._workers = self._background.roles.workers
+        main = stack.release.services[stack.release.main]
+        self._source_paths = stack.cluster.stack_facts[main.deployment.stack].source_paths
         self._of_control: dict[str, Templates] = defaultdict(Templates)
         self._new: dict[str, Templates] = defaultdict(Templates)
         self._read_until: dict[str, float] = {}
@@ -174,7 +179,7 @@ class StackLogs(SweepObserver):
     ) -> Iterator[Row]:
         """Yield a row for each kind of error in these lines. Without an `attempt`, nothing can repeat them."""
         version = version_of(self._release, name, dict(log.source.spec))
-        kinds: dict[int, tuple[LoggedFailure, Weight, float]] = {}
+        kinds: dict[int, list[tuple[LoggedFailure, Weight, int]]] = defaultdict(list)
         for index, logged in numbered_failures([line.text for line in lines]):
             words = words_in(logged.text)
             usual = self._of_control[name].closest(words)
@@ -185,17 +190,26 @@ class StackLogs(SweepObserver):
                 # A line that resembles one of the control may differ only in a value that has not varied before.
                 may_be_usual = usual is not None and usual.similarity(words) >= _RESEMBLANCE
                 weight = _weight(logged, attempt) if attempt and not may_be_usual else Weight.HINT
-                kinds.setdefault(self._new[name].add(words), (logged, weight, lines[index].time))
+                kinds[self._new[name].add(words)].append((logged, weight, index))
         # A framework announces an exception in a line of its own.
-        of_exceptions = {weight for logged, weight, _ in kinds.values() if logged.is_exception}
+        of_exceptions = {weight for (logged, weight, _), *_ in kinds.values() if logged.is_exception}
         if Weight.PROOF in of_exceptions:
             of_exceptions.add(Weight.SAMPLE)
         redact = self._filter(log) if kinds else str
         whole = parse_lines(log.lines) if kinds else []
-        for number, (logged, weight, moment) in kinds.items():
+        failures = attempt.failures if attempt and name not in self._workers else ()
+        for number, own in kinds.items():
+            routes = {index: _route_at(lines[index].time, failures) for _, _, index in own}
+            logged, weight, index = next((each for each in own if routes[each[2]]), own[0])
             if logged.is_exception or weight not in of_exceptions:
-                self._archive.keep_around(log.source.path, whole, moment, moment)
-                example = Example(shortened(logged.quote, redact), version=version)
+                self._archive.keep_around(log.source.path, whole, lines[index].time, lines[index].time)
+                example = Example(
+                    shortened(logged.quote, redact),
+                    version=version,
+                    during=routes[index],
+                    details=shortened(" ".join(details_after(lines, index)), redact),
+                    frames=tuple(frames_in(entry_around(lines, index), self._source_paths)[:_MAX_FRAMES]),
+                )
                 yield failure(state, self._subject(name), f"new {number}", example, weight)
 
     def _subject(self, name: str) -> Subject:
@@ -203,6 +217,13 @@ class StackLogs(SweepObserver):
 
     def _filter(self, log: RawLog) -> Callable[[str], str]:
         return OutputFilter(log.source.spec, self._release.swarm.confidential)
+
+
+def _route_at(moment: float, failures: Sequence[Example]) -> str:
+    """Return the route of the failed request that was being served then. A server logs its error as it ends."""
+    periods = [(*each.period, each.route) for each in failures if each.period and each.is_crash]
+    possible = [(abs(end - moment), route) for start, end, route in periods if start <= moment <= end + _LAG_SECONDS]
+    return min(possible, default=(0, ""))[1]
 
 
 def _weight(logged: LoggedFailure, attempt: SweepAttempt) -> Weight:

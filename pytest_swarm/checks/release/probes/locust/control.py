@@ -39,7 +39,8 @@ class StepFault(NamedTuple):
     is_denied: bool = False
 
     def example(self, record: ClientRecord) -> Example:
-        return Example(self.detail, route_of(record), record.status or 0, is_denied=self.is_denied)
+        period = record.scheduled, record.finished
+        return Example(self.detail, route_of(record), record.status or 0, is_denied=self.is_denied, period=period)
 
 
 class ControlSweep:

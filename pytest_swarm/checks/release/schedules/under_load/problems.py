@@ -55,7 +55,7 @@ _OF_A_ROLLBACK = (State.ROLLED_BACK, State.OLD_WEB, State.OLD_WORKERS)
 class SweptProblem(ProblemKind):
     ROUTES_CHANGED = (
         Rank.RELEASE,
-        "Responses have a shape that they never had before",
+        "Responses have a new shape",
         sentence(SkewCause.CHANGED_RESPONSE.fix),
     )
     ROUTES_SLOWER = (

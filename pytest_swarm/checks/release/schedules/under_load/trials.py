@@ -98,7 +98,10 @@ class Trials:
         elif result.is_observed:
             time.sleep(LOG_DELAY_SECONDS)
         if result.is_observed:
-            attempt = SweepAttempt(scene.state, since or began, result.has_failed_requests, result.expects_errors)
+            failures = [row.example for row in result.rows if row.failures]
+            attempt = SweepAttempt(
+                scene.state, since or began, result.has_failed_requests, result.expects_errors, failures
+            )
             self.append(scene, self.observe(attempt))
             scene.check()
         if probe.may_hang and self._hangs(scene.state, began, earlier):

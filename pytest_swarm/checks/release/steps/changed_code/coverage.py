@@ -30,7 +30,7 @@ _NO_CODE = {
     "ruby": re.compile(r"\s*(?:end|else|begin|ensure)?[\s)\]},]*(?:#.*)?"),
     "node": re.compile(r"[\s(){}\[\],;]*(?:(?:else|try|finally)[\s{]*)?(?://.*|/\*(?:(?!\*/.).)*)?|\s*\*(?:[\s/].*)?"),
 }
-"""Comments, and lines that only open or close a block."""
+"""Comments, and lines that only open or close a block. Most other languages write them as JavaScript does."""
 _OTHER_LANGUAGE = "only Python, Ruby and plain JavaScript are traced"
 _NOT_LOADED = "no copy loaded the file as it is in the repository"
 _NAME = re.compile(r"\w+")
@@ -51,7 +51,7 @@ class FileChange:
             [line.rstrip() for line in content.decode("utf-8-sig", "replace").split("\n")]
             for content in (source.old, source.new)
         )
-        self._hunks = hunks_between(self._old, self._new) if self.runtime else []
+        self._hunks = hunks_between(self._old, self._new) if source.old != source.new else []
         self._added = [line for hunk in self._hunks for line in hunk.added if self._has_code(self._new[line - 1])]
         self._deletions = dict(filter(None, map(self._deletion, self._hunks)))
         self.lines = sorted({*self._added, *self._deletions})
@@ -59,13 +59,12 @@ class FileChange:
     def traced(self, number: int, reports: HookReports, doubt: str, redact: Callable[[str], str]) -> TracedFile:
         """`doubt` says why a line may have run without a report."""
         path = redact(self.source.path)
+        old, new = (without_literals(lines, PurePosixPath(path).suffix) for lines in (self._old, self._new))
         if not self.runtime:
-            return TracedFile(
-                path, "" if is_settings_file(PurePosixPath(path)) else _OTHER_LANGUAGE, not_traced=(path,)
-            )
+            unknown = "" if is_settings_file(PurePosixPath(path)) else _OTHER_LANGUAGE
+            return TracedFile(path, unknown, (), self._diff(old, new, {}, redact), (path,), tuple(self.lines))
         if number not in reports.loaded:
             doubt = doubt or _NOT_LOADED
-        old, new = (without_literals(lines, self.runtime) for lines in (self._old, self._new))
         outline = Outline(new)
         owners = self._owners(number, reports, outline)
         irregular = outline.irregular_lines()
@@ -82,16 +81,21 @@ class FileChange:
             branches = itertools.groupby(lines, functools.partial(outline.branch, function=start))
             blocks = [_block(list(own), ran) for _, own in branches]
             functions.append(ChangedFunction.of(_function_name(name, start, new, redact), blocks))
-        diff = (
+        unknown = "" if number in reports.loaded and all(ran.values()) else doubt
+        not_traced = tuple(f"{path}:{line}" for line in outside[:1])
+        diff = self._diff(old, new, ran, redact)
+        return TracedFile(path, unknown, tuple(functions), diff, not_traced, tuple(self.lines))
+
+    def _diff(
+        self, old: Sequence[str], new: Sequence[str], ran: Mapping[int, bool | None], redact: Callable[[str], str]
+    ) -> tuple[DiffLine, ...]:
+        return tuple(
             DiffLine(sign, line, redact(text)[:_MAX_WIDTH], None if sign == "-" else ran.get(line))
             for sign, line, text in itertools.islice(unified(self._hunks, old, new), _MAX_DIFF_LINES)
         )
-        is_known = number in reports.loaded and all(ran.values())
-        not_traced = tuple(f"{path}:{line}" for line in outside[:1])
-        return TracedFile(path, "" if is_known else doubt, tuple(functions), tuple(diff), not_traced)
 
     def _has_code(self, text: str) -> bool:
-        return not _NO_CODE[self.runtime].fullmatch(text[:_MAX_WIDTH])
+        return not _NO_CODE[self.runtime or "node"].fullmatch(text[:_MAX_WIDTH])
 
     def _deletion(self, hunk: Hunk) -> tuple[int, list[int]] | None:
         """Return the line that stands for a hunk which only removes code, with the outermost removed lines."""

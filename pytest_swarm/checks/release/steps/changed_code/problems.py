@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.changed_code import TracedFile
 from pytest_swarm.analysis.budget import NOT_RUN_KEY
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.checks.release.steps.changed_code.origins import errors_of, origin_of
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
@@ -18,11 +21,13 @@ from pytest_swarm.verdict.wording import Versions, listed
 
 _MAY_NOT_HAVE_RUN = "the changed code may not have run: the report lists the changed files beside the tested routes"
 _UNKNOWN = "We do not know whether the changed files ran. If no tested route reaches a change, it is untested."
+_WITHOUT_CAUSE = (SkewCause.UNKNOWN, SkewCause.NEW_VERSION, SkewCause.NEW_JOBS, SkewCause.NEW_ERRORS)
 _ADVICE = "The release test did not run this changed code: add a Locust task that reaches it."
 
 
 class CodeProblem(ProblemKind):
     CODE_NOT_RUN = Rank.STEADY, "Too little of the changed code ran", "Add Locust tasks that reach these functions."
+    CHANGED_LINE_FAILS = Rank.RELEASE, "The new version fails in the changed line {subject}"
 
 
 class ChangedCodeExplainer(Explainer):
@@ -32,6 +37,21 @@ class ChangedCodeExplainer(Explainer):
         """It harms no step, so the rollout is only partly tested."""
         if _not_run(run) and any(each.key == NOT_RUN_KEY and each.seen for each in run.broken):
             yield CodeProblem.CODE_NOT_RUN(proof=Source.STATES("not run", listed(_not_run(run))), keys={NOT_RUN_KEY})
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+        """A traceback through a changed line says more than that the cause is unknown. It is no fix."""
+        for harm in harms:
+            origin = origin_of(harm, run.audits) if harm.kind in _WITHOUT_CAUSE and not harm.fix else None
+            if origin and origin.is_changed:
+                place = f"{origin.path}:{origin.line}"
+                proof = (harm.claim.source or Source.RESPONSES)("at", str(origin))
+                yield CodeProblem.CHANGED_LINE_FAILS.claim(place, proof).coded_as(harm.claim).about(harm)
+
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
+        for draft in drafts:
+            draft.origin = origin_of(draft, run.audits)
+            draft.add("details", *(error.details for error in itertools.islice(errors_of(draft, run.audits), 1)))
+            draft.add("at", str(draft.origin or ""))
 
     def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
         if _not_run(run):

@@ -41,7 +41,7 @@ def hook_files(changes: Sequence[FileChange]) -> dict[str, bytes]:
     files = {"report": b"", "round": b"", **{name: hooks.joinpath(name).read_bytes() for name in _HOOKS}}
     for number, change in enumerate(changes):
         lines = " ".join(map(str, change.lines)).encode()
-        if lines:
+        if lines and change.runtime:
             files[f"wanted/{PurePosixPath(change.source.path).name}/{number}"] = lines + b"\n" + change.source.new
     return files
 

@@ -28,7 +28,7 @@ class RehearsalStep(LaterStep):
             rehearser = Rehearser(stack.cluster, self._release, stack.load, self._files, self._stage, failing)
             obstacle = self._obstacle_to_stops()
             if not rehearser.tasks:
-                obstacle = obstacle or "every Locust task already fails on the new version"
+                obstacle = obstacle or "each Locust task has already failed for some users of the new version"
             if rehearser.servers and not obstacle:
                 stack.cluster.progress("rehearsing the next release")
                 with stack.cluster.progress.durations.of("rehearsing the next release"):

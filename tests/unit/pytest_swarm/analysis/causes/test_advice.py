@@ -33,8 +33,8 @@ def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None
 
     assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
     assert [each for each in Cause if each.code == finding.code] == [cause]
-    # A time or a status alone shows no mechanism.
-    assert bool(finding.advice) is (finding.proof is not None)
+    # A time or a status alone shows no mechanism, and neither does a version that returns errors.
+    assert bool(finding.advice) is (finding.proof is not None and cause is not Cause.NEW_VERSION_BROKEN)
     assert bool(cause.advice) is bool(finding.advice)
     assert str(finding).startswith(f"2 lost because {cause.message}. {finding.advice}".rstrip())
 

@@ -75,11 +75,14 @@ def test_a_stall_is_not_blamed_on_a_lock_that_the_database_did_not_show() -> Non
 
 
 @pytest.mark.parametrize(
-    ("audited", "code"), [({LOCK_KEY: 0}, Code.STALLED_WITHOUT_CPU), ({}, Code.STALLED_DURING_MIGRATION)]
+    ("audited", "code"),
+    [
+        ({LOCK_KEY: 0}, Code.STALLED_WITHOUT_CPU),
+        ({}, Code.STALLED_WITHOUT_CPU),
+        ({LOCK_KEY: 2}, Code.STALLED_DURING_MIGRATION),
+    ],
 )
-def test_a_shortage_of_cpu_explains_a_stall_only_if_the_locks_were_watched(
-    audited: dict[str, float], code: Code
-) -> None:
+def test_a_shortage_of_cpu_explains_a_stall_unless_a_lock_was_seen(audited: dict[str, float], code: Code) -> None:
     busy = [CpuSample(second, second, idle_ticks=0, ticks=200 * second, cores=2) for second in range(30)]
 
     (found,) = migration_stalls(ledger_of(("GET /", 1, 0.01), ("GET /", 12, 3.0)), audited, cpu_samples=busy)

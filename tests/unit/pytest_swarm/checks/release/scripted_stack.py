@@ -228,6 +228,7 @@ class Site:
             confidential=set(),
             limit_factor=1,
             log_archive=LogArchive(),
+            stack_facts={"": Fake(source_paths=["shop/views.py"])},
             create_service=self._copy_worker,
             api=Fake(
                 tasks=lambda filters: [

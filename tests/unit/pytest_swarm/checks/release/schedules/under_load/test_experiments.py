@@ -39,7 +39,12 @@ def lines(problem):
         ("assets", "in the volume assets, and works with a fresh one", "at each start", "tasks and fresh cache"),
         ("db", "left in db, and works with a fresh one", "old format", "fresh cache and fresh volume assets"),
         ("tasks", "works on a task that has just started", "uses up", "without effect: new users"),
-        ("nothing", "by itself, also in a fresh installation", "Correct the new", "volume assets and fresh db"),
+        (
+            "nothing",
+            "by itself, also with fresh tasks, cache, volume assets and db",
+            "If it changes",
+            "volume assets and fresh db",
+        ),
     ],
 )
 def test_the_verdict_names_the_one_part_that_cures_the_failure(stack, part, title, fix, tried):
@@ -248,4 +253,4 @@ def test_a_request_that_a_fresh_copy_misses_does_not_void_its_experiment(stack):
     (problem,) = stack(on_new, in_experiment=respond).release().problems
 
     assert list(missed) == []
-    assert problem.title.endswith("by itself, also in a fresh installation")
+    assert "by itself, also with fresh tasks" in problem.title

@@ -27,6 +27,20 @@ SOURCES = {
         'KEY = "a\\\notter"',
         "\ufeffKEY = 'otter'\r",
     ],
+    "A.java": [
+        f'class A {{ String k = """\n{LONG}"""; }}',
+        f"class A {{ /* {LONG} */ }}",
+        'class A { String k = "otter"; }',
+    ],
+    "a.kt": [f'val k = """{LONG}"""', 'val k = "${x}otter" // otter'],
+    "a.go": [f"var k = `{LONG}`", 'var k = "otter" // otter'],
+    "a.php": [
+        f"<?php $k = <<<TEXT\n{LONG}TEXT;",
+        f"<?php $k = '{LONG}';",
+        '<?php $k = "{$x} otter"; # otter',
+        "<p>otter</p>",
+    ],
+    "a.cs": ['var k = "otter";'],
     "a.rb": [
         f"KEY = <<~TEXT\n{LONG}TEXT",
         f"f(<<A, <<-'B')\nx\nA\n{LONG}B",

@@ -47,7 +47,7 @@ def test_a_rehearsal_that_is_not_due_leaves_no_gap(rehearse, settings):
 @pytest.mark.parametrize(
     ("settings", "obstacle"),
     [
-        ({"tasks": []}, "every Locust task already fails on the new version"),
+        ({"tasks": []}, "each Locust task has already failed for some users of the new version"),
         ({"tasks": [], "shutdown": Fake(is_turned_off=True)}, TURNED_OFF),
         ({"added": ["api"]}, "the rollback has removed api"),
         ({"why_untested": "a node is down"}, "a node is down"),

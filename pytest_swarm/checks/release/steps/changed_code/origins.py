@@ -1,0 +1,58 @@
+"""Finds the line of the project from which a problem's logged error came. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.changed_code import TracedFile
+from pytest_swarm.analysis.audits.release.observations import Aspect, Example
+from pytest_swarm.analysis.causes.exceptions import exception_kind
+from pytest_swarm.analysis.tracebacks import frames_in
+from pytest_swarm.verdict.claims import Harm
+from pytest_swarm.verdict.model import Origin
+
+_LINES_AROUND = 2
+_MAX_HUNK_LINES = 7
+
+
+def errors_of(harm: Harm, audits: Audits) -> Iterator[Example]:
+    """Yield what the sweeps know of the errors that a harm quotes, whichever check has quoted them."""
+    quotes = [(line.age, line.line) for line in harm.logged]
+    quotes += [("", each.text) for each in (*harm.evidence, *harm.claim.evidence) if each.label == "log"]
+    logged = [
+        cell.example for cell in (audits.sweeps.cells if audits.sweeps else ()) if cell.subject.aspect is Aspect.LOG
+    ]
+    for age, quote in quotes:
+        for error in logged:
+            kind = exception_kind(error.text)
+            if kind and exception_kind(quote).endswith(kind) and age in ("", error.version):
+                yield error
+
+
+def origin_of(harm: Harm, audits: Audits) -> Origin | None:
+    """Return the innermost frame that the release has changed, or else the innermost one of the project."""
+    files = {file.path: file for file in audits.changed_code.files} if audits.changed_code else {}
+    frames: list[tuple[str, tuple[str, int]]] = []
+    frames += [(error.version, frame) for error in errors_of(harm, audits) for frame in error.frames]
+    frames += [(line.age, frame) for line in harm.logged for frame in frames_in([line.line], files)]
+    for version, (path, line) in frames:
+        if version == "new" and path in files and line in files[path].changed_lines:
+            return Origin(path=path, line=line, is_changed=True, hunk=_hunk(files[path], line))
+    return next((Origin(path=path, line=line, is_old=age == "old") for age, (path, line) in frames), None)
+
+
+def _hunk(file: TracedFile, line: int) -> tuple[str, ...]:
+    near = [each for each in file.diff if abs(each.number - line) <= _LINES_AROUND]
+    while len(near) > _MAX_HUNK_LINES:
+        near.remove(next(each for each in near if each.sign == "-"))
+    margin = _margin([each.text for each in near])
+    numbers = ["" if each.sign == "-" else str(each.number) for each in near]
+    width = max(map(len, numbers), default=0)
+    return tuple(
+        f"{at:>{width}} {each.sign} {each.text[margin:]}".rstrip() for at, each in zip(numbers, near, strict=True)
+    )
+
+
+def _margin(texts: Sequence[str]) -> int:
+    return min((len(text) - len(text.lstrip()) for text in texts if text), default=0)
