@@ -27,7 +27,8 @@ from pytest_swarm.verdict.outcome import Measured
 
 _MARGIN = 1.5
 _STEP_SECONDS = 5
-_WORD = re.compile(r"[^\W\d_]\w*")
+_WORD = re.compile(r"(?:(?:[a-z]\w*\.)+(?=[A-Z]))?([^\W\d_]\w*)")
+"""A class is named without its package, which would leave no room for the message."""
 _WORDS_IN_A_NAME = 12
 _SAME_IN_EVERY_RUN = (ROLLBACK_KEY, REFUSED_KEY, ROUTES_KEY, TESTS_KEY)
 """The other counts depend on timing, so a line with today's count would fail tomorrow."""

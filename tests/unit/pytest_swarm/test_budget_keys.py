@@ -482,7 +482,7 @@ def one_route(load):
 
 
 def other_exception(load):
-    return swept(load, log=lambda state: [("worker", "KeyError: 'currency'")] * (state is State.NEW))
+    return swept(load, log=lambda state: [("worker", "shop.errors.KeyError: 'currency'")] * (state is State.NEW))
 
 
 @pytest.mark.parametrize(
@@ -500,6 +500,9 @@ def test_the_printed_line_accepts_no_other_fault(tmp_path, accepted, line, other
 
 
 def test_some_words_of_an_error_accept_it(tmp_path):
+    (problem,) = problems_of(run_of(other_exception, tmp_path, Budget()))
+
+    assert '{"KeyError currency": "any"}' in problem.accepted_by
     assert not run_of(other_exception, tmp_path, Budget.parse("errors_logged.KeyError=any")).broken
 
 
