@@ -56,6 +56,10 @@ class ChangedFunction(Struct, frozen=True, forbid_unknown_fields=True):
         worst = min(blocks, key=lambda block: BY_CERTAINTY.index(block.ran))
         return cls(name, worst.line, worst.ran, tuple(blocks))
 
+    @property
+    def ran_partly(self) -> bool:
+        return not self.ran and any(block.ran for block in self.blocks)
+
 
 class TracedFile(Struct, frozen=True, forbid_unknown_fields=True):
     """A changed file with code or settings, which is no test and no migration."""
@@ -77,7 +81,7 @@ class ChangedCodeAudit(Audit, frozen=True, kw_only=True):
 
     def functions(self, *, ran: bool | None) -> list[str]:
         own = ((file.path, each) for file in self.files for each in file.functions if each.ran is ran)
-        return [f"`{each.name}` ({path}:{each.line})" for path, each in own]
+        return [f"{'a branch of ' * each.ran_partly}`{each.name}` ({path}:{each.line})" for path, each in own]
 
     def metrics(self) -> Mapping[str, float]:
         missed = len(self.functions(ran=False))
@@ -88,9 +92,9 @@ class ChangedCodeAudit(Audit, frozen=True, kw_only=True):
         return {NOT_RUN_KEY: missed / max(known, 1)}
 
     def __str__(self) -> str:
-        blocks = [block.ran for file in self.files for each in file.functions for block in each.blocks or (each,)]
+        results = [each.ran for file in self.files for each in file.functions]
         in_doubt = [file for file in self.files if file.unknown and file.path not in file.not_traced]
-        if in_doubt and not blocks:
+        if in_doubt and not results:
             return f"Whether the changed code ran is unknown: {in_doubt[0].unknown} ({in_doubt[0].path})."
         reported = ChangedCodeAudit(files=tuple(file for file in self.files if not file.unknown))
         gaps = {
@@ -98,8 +102,8 @@ class ChangedCodeAudit(Audit, frozen=True, kw_only=True):
             "unknown": [*(file.path for file in in_doubt), *reported.functions(ran=None)],
             "not traced": [place for file in self.files for place in file.not_traced],
         }
-        parts = [f"Ran {blocks.count(True)} of {counted(len(blocks), 'changed block')}"] if blocks else []
+        parts = [f"Ran {results.count(True)} of {counted(len(results), 'changed function')}"] if results else []
         parts += [f"{label}: {first_few(places, _NAMED)}" for label, places in gaps.items() if places]
         if not parts:
             return "The changed lines are outside any function." if self.files else ""
-        return f"{'' if blocks else 'The changed code is '}{'; '.join(parts)}."
+        return f"{'' if results else 'The changed code is '}{'; '.join(parts)}."

@@ -124,7 +124,7 @@ def test_both_say_which_code_ran_and_the_page_marks_its_lines(reports, monkeypat
     summary, page = reports(with_traced_code(monkeypatch, 2))
 
     for report in (summary, page):
-        assert "Ran 1 of 2 changed blocks; not run: refund (shop.py:4)." in text(report).replace("`", "")
+        assert "Ran 1 of 2 changed functions; not run: refund (shop.py:4)." in text(report).replace("`", "")
         assert "We do not know" not in text(report)
     assert [list(map(text, row)) for row in page.xpath("//table[@class='diff']/tr")][1:6] == [
         ["", "", "- return *"],

@@ -9,7 +9,7 @@ from pytest_swarm.checks.release.steps.changed_code.coverage import FileChange, 
 
 pytestmark = pytest.mark.integration  # git compares the versions
 CASES = {
-    "Ran 1 of 2 changed blocks; not run: `order` (a.py:4).": """\
+    "Ran 0 of 1 changed function; not run: a branch of `order` (a.py:4).": """\
   def order(form):
       total = 20
  +    if form:
@@ -17,20 +17,20 @@ CASES = {
 !+        total -= rate
       return total
 """,
-    "Ran 0 of 1 changed block; not run: `gap` (a.py:2).": """\
+    "Ran 0 of 1 changed function; not run: `gap` (a.py:2).": """\
 ! def gap(times):
  -    if not times:
  -        return 0
 !     return 1 / len(times)
 """,
-    "Ran 0 of 1 changed block; not run: `pay` (a.py:3).": """\
+    "Ran 0 of 1 changed function; not run: `pay` (a.py:3).": """\
   def pay(order):
       if order:
 !         charge()
  -        notify()
       return 1
 """,
-    "Ran 1 of 1 changed block.": """\
+    "Ran 1 of 1 changed function.": """\
  -@login_required
   def page():
       return 1
@@ -52,7 +52,7 @@ CASES = {
       "week": 7,
   }
 """,
-    "Ran 1 of 1 changed block; not traced: a.py:1.": """\
+    "Ran 1 of 1 changed function; not traced: a.py:1.": """\
  +RATE = 2
  +def tax(
  +    cents,
@@ -64,14 +64,14 @@ CASES = {
  +        cents * RATE
  +    )
 """,
-    "Ran 0 of 2 changed blocks; unknown: `compute` (a.py:2), `prices` (a.py:5).": """\
+    "Ran 0 of 2 changed functions; unknown: `compute` (a.py:2), `prices` (a.py:5).": """\
 ! def compute():
 !+    return 1
   def prices():
       if not cache.get("prices"):
 !+        cache.set("prices", compute())
 """,
-    "Ran 0 of 2 changed blocks; not run: `refund` (a.py:5); unknown: `purge` (a.py:2).": """\
+    "Ran 0 of 2 changed functions; not run: `refund` (a.py:5); unknown: `purge` (a.py:2).": """\
 ! def purge():
 !+    return 1
 ! @functools.lru_cache

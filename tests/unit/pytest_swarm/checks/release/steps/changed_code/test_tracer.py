@@ -13,7 +13,7 @@ from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack impo
     compare_without_git,
 )
 
-ALL_RAN = "Ran 2 of 2 changed blocks."
+ALL_RAN = "Ran 2 of 2 changed functions."
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ ALL_RAN = "Ran 2 of 2 changed blocks."
         ({"server": [2], "worker": [4]}, ALL_RAN, "web sweep worker sweep"),
         ({"server": [2], "worker": [4], "diverted_sweeps": 1}, ALL_RAN, "web sweep worker sweep sweep"),
         ({"server": [2], "at_stop": [4]}, ALL_RAN, "web sweep worker sweep"),
-        ({"worker": [2]}, "Ran 1 of 2 changed blocks; not run: `refund` (shop.py:4).", "web sweep worker sweep"),
+        ({"worker": [2]}, "Ran 1 of 2 changed functions; not run: `refund` (shop.py:4).", "web sweep worker sweep"),
     ],
 )
 def test_the_tracer_goes_on_only_while_a_line_is_left(monkeypatch, script, line, steps):
@@ -49,7 +49,7 @@ def test_the_tracer_goes_on_only_while_a_line_is_left(monkeypatch, script, line,
 def test_a_line_that_may_have_run_unseen_is_unknown(monkeypatch, script, reason):
     audit = TracedStack(monkeypatch, server=[2], **script).trace()
 
-    assert str(audit) == "Ran 1 of 2 changed blocks; unknown: shop.py."
+    assert str(audit) == "Ran 1 of 2 changed functions; unknown: shop.py."
     assert reason in audit.files[0].unknown
     assert audit.metrics() == {}
 
@@ -78,7 +78,7 @@ def test_a_release_without_changed_code_meets_any_limit(monkeypatch):
 def test_a_template_does_not_hide_what_is_known(monkeypatch):
     audit = TracedStack(monkeypatch, server=[2, 4], sources=[SHOP, ChangedSource("home.erb")]).trace()
 
-    assert (str(audit), audit.metrics()) == ("Ran 2 of 2 changed blocks; not traced: home.erb.", {"code_not_run": 0})
+    assert (str(audit), audit.metrics()) == ("Ran 2 of 2 changed functions; not traced: home.erb.", {"code_not_run": 0})
 
 
 @pytest.mark.parametrize(("path", "metrics"), [("Main.java", {}), ("config/app.yml", {"code_not_run": 0})])
