@@ -81,8 +81,10 @@ class EffectsObserver(SweepObserver, JobWitness):
         may_sleep = bool(candidates) and not of_brokers
         self.effects.learn(await_brokers, has_other_queue=bool(of_brokers), may_sleep=may_sleep)
         self._jobs.resumed = self.effects.resumed
-        if self._tables.names and len(candidates) == 1:
-            self._jobs.table_worker = candidates.pop()
+        # A service with a port may also be a server that the Locust file does not reach.
+        likeliest = candidates - roles.listening or candidates
+        if self._tables.names and len(likeliest) == 1:
+            self._jobs.table_worker = min(likeliest)
         elif not (self._tables.names or of_brokers):
             self._unread = candidates
 

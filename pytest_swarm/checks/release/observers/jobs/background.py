@@ -26,6 +26,7 @@ from pytest_swarm.checks.release.observers.jobs.stalled_queues import GrowingQue
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepObserver
 from pytest_swarm.checks.release.observers.service_roles import ServiceRoles
 from pytest_swarm.checks.release.stages.swarm.site import Scene
+from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
@@ -71,7 +72,7 @@ class BackgroundWork(SweepObserver):
         super().__init__(stack)
         self.brokers = Brokers(stack.cluster, stack.load.service.deployment.stack, stack.queue_tables)
         self.jobs = JobWatch(stack.release, self.brokers, self.state_at)
-        self.roles = ServiceRoles(stack.cluster, stack.release, self.jobs)
+        self.roles = ServiceRoles(stack.cluster, stack.release, self.jobs, name_in_stack(stack.load.entrance))
         self.queues = GrowingQueues()
         self.witness = JobWitness()
         self.periods: dict[State, tuple[float, float]] = {}

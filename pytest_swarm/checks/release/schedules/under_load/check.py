@@ -20,7 +20,7 @@ from pytest_swarm.checks.release.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepMember
 from pytest_swarm.checks.release.observers.registry import OBSERVERS
-from pytest_swarm.checks.release.observers.service_roles import has_worker
+from pytest_swarm.checks.release.observers.service_roles import may_have_worker
 from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
 from pytest_swarm.checks.release.probes.locust.early_failures import without_early_failures
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
@@ -159,7 +159,7 @@ class SweepsCheck(Check):
         stack = load.service.deployment.stack
         servers = {load.service.name, load.entrance.name, *(f"{stack}_{name}" for name in schemas.servers())}
         with contextlib.suppress(*sweep_errors()):  # a note names the workers whose jobs were not counted
-            if has_worker(load.swarm, stack, servers):
+            if may_have_worker(load.swarm, stack, servers):
                 self._tables = TableWatch(load.swarm, schemas)
                 self._tables.start()
 

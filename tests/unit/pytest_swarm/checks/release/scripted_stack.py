@@ -370,6 +370,7 @@ class Site:
         for module in (service_roles, files_observer, worker_copies):
             replace(module, "containers_of", lambda *_: [])
         replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
+        replace(service_roles, "applications_among", lambda _, services: list(services))
         replace(job_watch, "ReleaseTasks", lambda _: tasks)
         replace(stage, "await_removed_copies", self._await_removed_copies)
         replace(worker_stops, "stop_workers", self._stop_workers)

@@ -29,6 +29,7 @@ def learned(monkeypatch):
         background.jobs = Fake(refresh=lambda: producers, producer_of=str, deliveries=[], at_stops={}, first_pause=0)
         background.jobs.table_worker = ""
         background.roles.unobserved = set(workers)
+        background.roles.listening = {"admin"}
         background.brokers.tables = Fake(is_searching=True, names=tables)
         own = EffectsObserver(mock.Mock(observer=lambda _: background))
         own.learn()
@@ -45,6 +46,7 @@ def learned(monkeypatch):
         ({"producers": ["web"]}, set(), ""),
         ({"tables": ["jobs"]}, set(), "worker"),
         ({"tables": ["jobs"], "workers": ["a", "b"]}, set(), ""),
+        ({"tables": ["jobs"], "workers": ["worker", "admin"]}, set(), "worker"),
         ({"tables": ["jobs"], "workers": ["worker", "beat"], "producers": ["beat"]}, set(), "worker"),
     ],
 )
