@@ -30,6 +30,7 @@ from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.checks.release.observers.effects.observer import EffectsObserver
 from pytest_swarm.checks.schema import migration_watch, watch
 from pytest_swarm.checks.schema.locks import BlockedQuery
 from pytest_swarm.checks.schema.row_counts import Count
@@ -63,6 +64,7 @@ from swarm_loadgen.user_file.reports import TaskError
 from swarm_loadgen.write_record import WRITES_FILE, Trial, WriteRecord
 from tests.unit.pytest_swarm.books import finished
 from tests.unit.pytest_swarm.checks.faults.healed_cluster import FAULT, HealedCluster
+from tests.unit.pytest_swarm.checks.release.observers.effects.simulated_release import SimulatedRelease
 from tests.unit.pytest_swarm.checks.release.schedules.under_load import test_queues_of_a_release as queues
 from tests.unit.pytest_swarm.checks.release.scripted_stack import Site
 from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import TracedStack
@@ -370,6 +372,14 @@ def jobs_that_the_new_worker_fails(load):
 @fails(jobs_lost=2)
 def jobs_that_a_stop_cuts(load):
     return swept(load, cut_by_update=2, stop={"outcome": "lost"})
+
+
+@fails(effects_changed=1)
+def invoices_that_the_new_worker_writes_twice(load):
+    with pytest.MonkeyPatch.context() as patch:
+        rates = SimulatedRelease(patch, 0, new=lambda _: 2).run().rates()
+    load.patch.setattr(EffectsObserver, "_rates", lambda _: rates)
+    return swept(load)
 
 
 @fails(queues_stalled=1)

@@ -22,6 +22,12 @@ UNACKNOWLEDGED = "unacknowledged"
 """The symptom of a worker that has changed to taking jobs which the broker then forgets."""
 OTHER_EFFECTS = "other-effects"
 REPEATED = "repeated"
+MISSING = "no-effect"
+"""The symptom of a state in which more rows lack their effect than with one undisturbed version."""
+UNCONFIRMED = "unconfirmed"
+DROPPED = "dropped"
+DOUBLED = "doubled"
+UNREQUESTED = "unrequested"
 _AT_ONCE_SECONDS = 0.9
 
 
@@ -60,6 +66,7 @@ class EffectCount(_JobPart, frozen=True, kw_only=True):
     ]
     has_changed: Annotated[bool, Meta(description="Whether the new version has other effects.")] = False
     is_idle: Annotated[bool, Meta(description="Whether the new workers write nothing at all.")] = False
+    servers: Annotated[tuple[str, ...], Meta(description="The stopped ones, if they write after their responses.")] = ()
 
     @property
     def what(self) -> str:
@@ -167,7 +174,7 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
     def with_effects(self, counts: Sequence[EffectCount]) -> JobsAudit:
         """One job may have several effects, and its request may add a row to several tables."""
         ranked = sorted(counts, key=lambda each: (each.total_lost, not each.has_changed, each.table != each.source))
-        effects = tuple({each.rows: each for each in ranked}.values())
+        effects = tuple({(each.rows, each.servers): each for each in ranked}.values())
         summary = "; ".join([*([self.summary] if self.counts else []), *map(str, effects)])
         lost = self.lost + sum(each.total_lost for each in effects)
         return replace(self, summary=summary, lost=lost, effects=effects)

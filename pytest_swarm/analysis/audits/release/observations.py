@@ -214,4 +214,5 @@ class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if not self.failures:
             return f"{self.state.description}, {self.example.text}"
         has_rates = self.attempts and (self.control_failures or self.subject.aspect not in (Aspect.LOG, Aspect.JOB))
+        has_rates = has_rates and self.subject.aspect is not Aspect.EFFECT  # its text has them
         return f"{self.state.description}, {self.what}" + (f" ({self.rates})" if has_rates else "")

@@ -17,6 +17,7 @@ from pytest_swarm.analysis.audits.release.jobs import (
     REPEATED,
     UNACKNOWLEDGED,
     UNFINISHED,
+    UNREQUESTED,
     JobsAudit,
 )
 from pytest_swarm.analysis.audits.release.observations import (
@@ -86,7 +87,11 @@ class SweepFinding(FindingKind):
     JOBS_REPEATED = Severity.CAVEAT, "jobs may have run twice: {cell}; unless that is intended, make them idempotent"
     EFFECTS_CHANGED = (
         Severity.CAVEAT,
-        "jobs have other effects, and were not counted: {cell}; check that this is intended",
+        "jobs have other effects: {cell}; check that this is intended",
+    )
+    EFFECTS_UNREQUESTED = (
+        Severity.CAVEAT,
+        "scheduled jobs may run twice: without any request, {cell}; run a scheduler in one task only",
     )
     ROUTE_SLOWER = Severity.CAVEAT, "the new version is slower: {route}"
     TABLES_STOPPED_GROWING = (
@@ -105,6 +110,7 @@ _WARNINGS: Mapping[str, SweepFinding] = {
     UNACKNOWLEDGED: SweepFinding.JOBS_UNACKNOWLEDGED,
     REPEATED: SweepFinding.JOBS_REPEATED,
     OTHER_EFFECTS: SweepFinding.EFFECTS_CHANGED,
+    UNREQUESTED: SweepFinding.EFFECTS_UNREQUESTED,
     Aspect.LOG: SweepFinding.ERROR_NOT_REPEATED,
     Aspect.SHAPE: SweepFinding.SHAPE_CHANGED,
     Aspect.LATENCY: SweepFinding.USERS_WAITED,
@@ -125,7 +131,7 @@ def _warning(kind: SweepFinding, cells: Sequence[Cell]) -> RunFinding:
             return kind(route=f"{first.what}{others}")
         case SweepFinding.ERROR_NOT_REPEATED:
             return kind(error=f"{first}{others}")
-        case SweepFinding.WORKER_KILLED | SweepFinding.NEW_LINK_FAILS:
+        case SweepFinding.WORKER_KILLED | SweepFinding.NEW_LINK_FAILS | SweepFinding.EFFECTS_UNREQUESTED:
             return kind(cell=f"{first.what}{others}")
     return kind(cell=f"{first}{others}")
 
@@ -290,7 +296,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         outcomes = {counts.state: Outcome.PASSED for counts in (self.jobs.counts if self.jobs else ()) if counts.worker}
         effects = [count for count in (self.jobs.effects if self.jobs else ()) if not count.has_changed]
         outcomes |= {state: Outcome.PASSED for state in self.states if effects and not state.is_span}
-        cells = [cell for cell in self.cells if cell.subject.aspect is Aspect.JOB]
+        cells = [cell for cell in self.cells if cell.subject.aspect in (Aspect.JOB, Aspect.EFFECT)]
         for judgment, outcome in _OUTCOMES.items():
             outcomes |= {cell.state: outcome for cell in cells if cell.judgment is judgment}
         return outcomes | {state: Outcome.FAILED for count in effects for state in count.lost}

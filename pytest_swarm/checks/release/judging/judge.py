@@ -5,7 +5,8 @@ valid however often it is consulted. It tests the control's failure rate against
 The repetitions are limited, so the test may end undecided. Such a cell has not passed.
 
 Wald's test takes the control's rate as known. It is not known if the control has failed too, nor for a team's tests,
-which may be flaky at any rate. Fisher's exact test must then also separate the state from the control.
+which may be flaky at any rate, nor for the rows that a worker skips. Fisher's exact test must then also separate the
+state from the control.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from pytest_swarm.analysis.audits.release.observations import (
     standing,
 )
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.responses.significance import Share, is_significant
+from pytest_swarm.analysis.responses.significance import STRICT_LEVEL, Share, is_significant
 
 _LEVEL_PER_STATE = 0.005
 """The chance of a false failure. Bonferroni's correction divides it among the state's subjects."""
@@ -101,7 +102,8 @@ class _Trial:
         attempts = max(attempts, self.samples)
         if self.log_ratio(attempts) >= math.log(subjects / _LEVEL_PER_STATE):
             self.has_risen = True
-            is_rate_known = not self.control.part and row.subject.visitor not in _SUITES
+            may_be_flaky = row.subject.visitor in _SUITES or row.subject.aspect is Aspect.EFFECT
+            is_rate_known = not (self.control.part or may_be_flaky)
             self.is_confirmed |= is_rate_known or self.exceeds_control(attempts)
 
     def exceeds_control(self, attempts: int) -> bool:
@@ -109,7 +111,8 @@ class _Trial:
         attempts = max(attempts, self.samples)
         if self.first.subject.visitor in _SUITES:
             return is_significant(self.samples, attempts, max(total, _MIN_SUITE_CONTROLS), part, _LEVEL_PER_STATE)
-        return is_significant(self.samples, attempts, total, part, FISHER_LEVEL)
+        level = STRICT_LEVEL if self.first.subject.aspect is Aspect.EFFECT else FISHER_LEVEL
+        return is_significant(self.samples, attempts, total, part, level)
 
     def is_undecided(self, attempts: int) -> bool:
         # The control's own rate would stay undecided for long, so a known failure is open only while it looks worse.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS
+from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS, REPEATED, UNCONFIRMED
 from pytest_swarm.analysis.audits.release.observations import (
     LOST,
     NOT_UPDATED,
@@ -62,7 +62,9 @@ class _KnownProblems:
             return any((sign.state, sign.subject.name) == (cell.state, cell.example.worker) for sign in signs)
         if cell.subject.aspect is Aspect.STOP:
             return cell.subject.name in _names(self._failed, Aspect.STOP)
-        if cell.symptom in (STILL, OTHER_EFFECTS):
+        if cell.symptom == REPEATED:
+            return cell.subject.name in _names(self._failed, Aspect.EFFECT)
+        if cell.symptom in (STILL, OTHER_EFFECTS, UNCONFIRMED):
             # Any failure may have prevented the writes to this table.
             return bool(self._failed)
         if cell.subject.aspect is Aspect.TABLE:

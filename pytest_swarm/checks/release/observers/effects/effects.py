@@ -6,18 +6,19 @@ and a backlog that drains leaves only the rows of the time in which it did not.
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
 import itertools
 import math
+import statistics
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.jobs import EffectCount, WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.responses.significance import is_significant
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_rows import Activity
 from pytest_swarm.checks.release.observers.jobs.brokers.table_queues import MIN_HELD_ROWS
@@ -27,10 +28,19 @@ _READING_SECONDS = 1.5
 """The tables are read one after another, so an effect may show one reading before its cause."""
 _MAX_SOURCES = 4
 _MAX_COMBINATIONS = 70
-_LOSS_FACTOR = 4
-_LOSS_LEVEL = 0.01
+ROUND_ROWS = 10
+_ROWS_PER_EXTRA = 10
+"""A scheduler may add a few rows to the table of an effect."""
+_TICK_SECONDS = 1.5
+_RISE_FACTOR = 3
 
-Span = tuple[float, float]
+
+class Round(NamedTuple):
+    """One repetition of a state after the load, in which a backlog of jobs builds up and drains."""
+
+    state: State
+    began: float
+    ended: float
 
 
 class JobEffect(NamedTuple):
@@ -59,8 +69,34 @@ class JobEffect(NamedTuple):
     def has_run_ahead(self, until: float) -> bool:
         """Whether the effects have outnumbered their causes at any time until then."""
         causes = [time for time in self.rows for _ in range(self.ratio)]
-        pairs = zip(self.effects, itertools.chain(causes, itertools.repeat(math.inf)), strict=False)
+        effects = self.effects[self.slack(until) :]
+        pairs = zip(effects, itertools.chain(causes, itertools.repeat(math.inf)), strict=False)
         return any(time + _READING_SECONDS < cause for time, cause in pairs if time < until)
+
+    def slack(self, until: float) -> int:
+        return 0 if self.table == self.source else sum(time < until for time in self.rows) // _ROWS_PER_EXTRA
+
+    def extras(self) -> list[float]:
+        """Return the effects that no row has caused: each has put them further ahead than ever."""
+        events = sorted([*((time, -self.ratio) for time in self.rows), *((time, 1) for time in self.effects)])
+        found: list[float] = []
+        lead = 0
+        for time, change in events:
+            lead += change
+            if lead > len(found):
+                found.append(time)
+        return found[len(found) - max(lead, 0) :]
+
+    @property
+    def is_ahead(self) -> bool:
+        """Whether there are more effects than a scheduler, or a few repeated jobs, would explain."""
+        return self.surplus(math.inf) > self.slack(math.inf)
+
+    @property
+    def lag(self) -> float:
+        """How long a row usually waits for its effect."""
+        pairs = zip(self.rows, self.effects[:: self.ratio], strict=False)
+        return max(statistics.median([effect - row for row, effect in pairs] or [0.0]), 0.0)
 
     def surplus(self, until: float) -> int:
         """Return the number of jobs by which the effects were ahead at that time."""
@@ -107,7 +143,7 @@ def _fitted(effect: JobEffect, resumed: float, until: float) -> JobEffect | None
     rows = [time for time in effect.rows if time < until]
     effects = [time for time in effect.effects if time < until]
     ratio = round(len(effects) / len(rows)) if rows else 0
-    if not effects or len(effects) > len(effect.rows) * ratio:
+    if not effects or len(effects) > len(effect.rows) * ratio + effect.slack(until):
         return None
     fitted = effect._replace(ratio=ratio)
     return None if fitted.has_run_ahead(until) or any(time < resumed for time in fitted.missing()) else fitted
@@ -138,32 +174,14 @@ def unexplained(effect: JobEffect, explained: Sequence[float]) -> list[float]:
     return missing
 
 
-def count_of(
-    effect: JobEffect, missing: Sequence[float], steady: Sequence[Span], state_at: Callable[[float], State]
-) -> EffectCount:
-    """Rows that lack their effect in a `steady` time, with one undisturbed version, show that it has other effects.
+def has_risen(before: Sequence[float], seconds_before: float, after: Sequence[float], seconds: float) -> bool:
+    """Whether a table gains more rows without a request: twice as many at once, or far more in the same time."""
 
-    A state then loses jobs only if it lacks a far larger share.
-    """
-    lacking, usual = (
-        sum(began <= time <= ended for time in times for began, ended in steady) for times in (missing, effect.rows)
-    )
-    states = Counter(map(state_at, missing))
-    del states[State.MIGRATION]  # it may add rows itself
-    added = Counter(map(state_at, effect.rows))
+    def most_at_once(times: Sequence[float]) -> int:
+        return max((bisect.bisect(times, time + _TICK_SECONDS) - index for index, time in enumerate(times)), default=1)
 
-    def is_loss(rows: int, total: int) -> bool:
-        is_larger = rows * usual > _LOSS_FACTOR * lacking * total
-        return not lacking or (is_larger and is_significant(rows, total, usual, lacking, _LOSS_LEVEL))
-
-    return EffectCount(
-        source=effect.source,
-        table=effect.table,
-        rows=len(effect.rows),
-        done=len(effect.rows) - len(effect.missing()),
-        lost={state: rows for state, rows in states.items() if is_loss(rows, added[state])},
-        has_changed=bool(lacking),
-    )
+    is_faster = len(after) * seconds_before >= _RISE_FACTOR * (len(before) + 1) * max(seconds, seconds_before)
+    return is_faster or most_at_once(after) >= 2 * most_at_once(before)
 
 
 def with_outcomes(stops: Sequence[WorkerStop], counts: Sequence[EffectCount]) -> Iterator[WorkerStop]:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS, REPEATED, EffectCount, WorkerStop
+from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS, REPEATED, UNREQUESTED, EffectCount, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import (
     Aspect,
+    Cell,
     Example,
-    Judgment,
     Row,
     Subject,
     Weight,
@@ -22,9 +22,17 @@ from pytest_swarm.analysis.audits.release.observations import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
-from pytest_swarm.checks.release.observers.effects.effects import unfinished, with_effects, with_outcomes
+from pytest_swarm.checks.release.observers.effects.confirmation import Confirmation, SetUp
+from pytest_swarm.checks.release.observers.effects.effects import (
+    has_risen,
+    unexplained,
+    unfinished,
+    with_effects,
+    with_outcomes,
+)
 from pytest_swarm.checks.release.observers.effects.job_effects import JobEffects
 from pytest_swarm.checks.release.observers.effects.problems import EffectsExplainer
+from pytest_swarm.checks.release.observers.effects.rates import Rates
 from pytest_swarm.checks.release.observers.jobs.background import (
     RUNNING_SECONDS,
     SWEEPS_FOR_A_JOB,
@@ -39,6 +47,8 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.wording import listed
 
+_IDLE_SECONDS = 30.0
+
 
 class EffectsObserver(SweepObserver, JobWitness):
     explainers = (EffectsExplainer(),)
@@ -52,6 +62,10 @@ class EffectsObserver(SweepObserver, JobWitness):
         self.effects = JobEffects(self._tables, background.roles, stack.cause_jobs, stack.cluster.limit_factor)
         self._unread: set[str] = set()
         """The workers in a stack without a broker that can be read, so that only effects show their jobs."""
+        self._scheduled: dict[str, str] = {}
+        """The tables that gain rows without a request, each with its warning or ""."""
+        self._surpluses: list[tuple[State, str, int]] = []
+        self.of_servers: list[EffectCount] = []
 
     @contextlib.contextmanager
     def during_tasks(self, scene: Scene) -> Iterator[None]:
@@ -94,29 +108,40 @@ class EffectsObserver(SweepObserver, JobWitness):
         # Only these states start a worker, which may take its time.
         return state in (State.NEW, State.ROLLED_BACK, State.OLD_WORKERS) or runs < SWEEPS_FOR_A_JOB
 
-    def conclude(self) -> None:
+    def conclude(self, set_up: SetUp) -> None:
         """Complete the count, unless a fault may have lost jobs. The stack's own workers run again."""
         background = self._background
+        effects = self.effects
         if self._stack.timeline.disturbances(0.0, clock.now()):
-            self.effects.abandon()
+            effects.abandon()
+            return
         background.periods[State.WORKER_STOP] = self._began(State.WORKER_STOP), clock.now()
-        self.effects.conclude(lambda: self._explained(self._jobs.refresh()), is_only_witness=bool(self._unread))
-        stops = [stop for name in self.workers if isinstance(stop := background.stops.get(name), WorkerStop)]
-        background.stops |= {stop.service: stop for stop in with_outcomes(stops, self._counts())}
+        effects.conclude(lambda: self._explained(self._jobs.refresh()), is_only_witness=bool(self._unread))
+        self._jobs.end()
+        self._surpluses = list(effects.surpluses(self._jobs.first_pause, self._began(State.WORKER_STOP)))
+        self._watch_without_requests()
+        ahead = [each for each in effects.known if each.is_ahead]
+        may_be_doubled = not effects.has_other_sources and any(not self._scheduled.get(each.table) for each in ahead)
+        stops = [stop for stop in background.stops.values() if isinstance(stop, WorkerStop)]
+        states = [state for state in background.swept if not self._stack.why_untested(state)]
+        states += [State.WORKER_STOP] if stops else []
+        self._confirmation().run(set_up, states, may_be_doubled=may_be_doubled)
+        stops = [stop for stop in stops if stop.service in self.workers]
+        counts = self._counts(self._confirmation().cells())
+        background.stops |= {stop.service: stop for stop in with_outcomes(stops, counts)}
 
     def last_rows(self, others: Audits) -> Iterator[Row]:
-        surpluses = self.effects.surpluses(self._jobs.first_pause, self._began(State.WORKER_STOP))
-        yield from _warnings(self._counts(), surpluses)
+        yield from self._confirmation().rows()
+        yield from _warnings(self.effects.final, self._surpluses, self._scheduled)
         for state in self._background.swept if self.workers else ():
             if state is not State.OLD and not self.effects.has_any(*self._background.periods[state]):
                 subject = Subject(Aspect.JOB, listed(sorted(self.workers)))
                 yield gap(state, subject, f"no job had an effect {state.description}")
 
     def amend(self, audit: SweepAudit) -> SweepAudit:
-        failed = [cell.subject for cell in audit.cells if cell.state is State.NEW and cell.judgment is Judgment.FAILED]
-        counts = self._counts(has_errors=any(each.aspect is Aspect.LOG and each.is_worker for each in failed))
         # The ledger already has the jobs of a table.
-        counts = [count for count in counts if count.lost or count.table not in self._tables.names]
+        counts = [count for count in self._counts(audit.cells) if count.lost or count.table not in self._tables.names]
+        counts += self.of_servers
         if audit.jobs or counts:
             audit = replace(audit, jobs=(audit.jobs or self._background.ledger(audit.cells)).with_effects(counts))
         return replace(audit, reached_limits=(*audit.reached_limits, *self.effects.reached_limits))
@@ -126,7 +151,7 @@ class EffectsObserver(SweepObserver, JobWitness):
         return self._unread if self.effects.known else set()
 
     def has_counted(self) -> bool:
-        return bool(self._unread and self._counts())
+        return bool(self._unread and (self.effects.final or self.effects.known))
 
     def awaited(self, state: State, since: float, waited: float) -> str:
         if not self.workers:
@@ -145,22 +170,57 @@ class EffectsObserver(SweepObserver, JobWitness):
     def _began(self, state: State) -> float:
         return self._background.periods.get(state, (math.inf,))[0]
 
-    def _counts(self, *, has_errors: bool = False) -> list[EffectCount]:
+    def _watch_without_requests(self) -> None:
+        """Find the tables that a scheduler writes, if it may have become more active, or may seem to repeat jobs."""
+        old_until = self.effects.old_until
+        mixed = min(self._jobs.first_pause, clock.now())  # a copy may run the scheduler too
+        seconds = old_until - self._tables.started
+        known = {each.table for each in self.effects.known}
+        unclear = {}
+        for table, times in self.effects.unrequested().items():
+            before = [time for time in times if time < old_until]
+            after = [time for time in times if old_until <= time < mixed]
+            if has_risen(before, seconds, after, mixed - old_until) or (table in known and times and not before):
+                unclear[table] = before
+            elif before:
+                self._scheduled[table] = ""
+        idle = self.effects.idle(_IDLE_SECONDS) if unclear else {}
+        for table, before in unclear.items():
+            times = idle.get(table, [])
+            if has_risen(before, seconds, times, _IDLE_SECONDS):
+                old = f"{len(before)} in {seconds:.0f} s before the release"
+                self._scheduled[table] = f"gained {counted(len(times), 'row')} in {_IDLE_SECONDS:g} s, against {old}"
+            elif times:
+                self._scheduled[table] = ""
+
+    def _confirmation(self) -> Confirmation:
+        return Confirmation(self.effects, self._rates, list(self._stack.table.rows))
+
+    def _rates(self) -> list[Rates]:
         explained = self._explained(self._jobs.deliveries)
-        return self.effects.counts(explained, self._background.state_at, has_errors=has_errors)
+        rounds = self.effects.rounds
+        state_at = self._background.state_at
+        return [Rates(each, unexplained(each, explained), rounds, state_at) for each in self.effects.known]
+
+    def _counts(self, cells: Sequence[Cell]) -> list[EffectCount]:
+        return self.effects.final or [each.count(cells) for each in self._rates()]
 
     def _explained(self, deliveries: Sequence[Delivery]) -> list[float]:
         tables = set(self._tables.names) - {name.name for name in self._background.queues.stalled}
         return list(unfinished(deliveries, tables, self._jobs.at_stops))
 
 
-def _warnings(counts: Sequence[EffectCount], surpluses: Iterable[tuple[State, str, int]]) -> Iterator[Row]:
-    """Yield the warnings. The audit has the lost jobs."""
+def _warnings(
+    counts: Sequence[EffectCount], surpluses: Iterable[tuple[State, str, int]], scheduled: Mapping[str, str]
+) -> Iterator[Row]:
     for count in counts:
         if count.has_changed:
             example = Example(f"no longer give each row of {count.source} {count.what}", worker="the workers")
             yield failure(State.NEW, Subject(Aspect.EFFECT, count.table), OTHER_EFFECTS, example, Weight.HINT)
     for state, table, jobs in surpluses:
-        if jobs > 0:
+        if jobs > 0 and table not in scheduled:
             example = Example(f"got the rows of {counted(jobs, 'job')} more than the requests caused")
             yield failure(state, Subject(Aspect.EFFECT, table), REPEATED, example, Weight.HINT)
+    for table, text in scheduled.items():
+        if text:
+            yield failure(State.NEW, Subject(Aspect.EFFECT, table), UNREQUESTED, Example(text), Weight.HINT)

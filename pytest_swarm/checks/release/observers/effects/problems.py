@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.jobs import EffectCount, JobsAudit
+from pytest_swarm.analysis.audits.release.jobs import DOUBLED, DROPPED, EffectCount, JobsAudit
+from pytest_swarm.analysis.audits.release.observations import Judgment
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import JOBS_LOST_KEY
+from pytest_swarm.analysis.budget import EFFECTS_KEY, JOBS_LOST_KEY
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.release.observers.jobs.problems import JobProblem, claim_of_stop, jobs_of
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import listed
 
 
 class EffectProblem(ProblemKind):
@@ -30,6 +33,25 @@ class EffectProblem(ProblemKind):
         "Let them consume the queue that gets the jobs. If they no longer write to a database, accept this, once.",
         "jobs-lost",
     )
+    EFFECTS_DROPPED = (
+        Rank.DATA,
+        "The new version's jobs leave out some of their writes to {subject}",
+        "Let each job write what it did before. If fewer writes are intended, accept this, once.",
+    )
+    EFFECTS_DOUBLED = (
+        Rank.DATA,
+        "The new version's jobs write to {subject} twice, or more often",
+        "Enqueue each job once, and let it write once. If more rows are intended, accept this, once.",
+    )
+    LATE_WRITES_LOST = (
+        Rank.DATA,
+        "The stop of {subject} loses what it writes after its responses",
+        "Put that work into a queue, or wait for it before the server exits.",
+    )
+
+
+_OF_STOPS = (JobProblem.FAULTY_STOP, JobProblem.JOBS_LOST, EffectProblem.LATE_WRITES_LOST)
+_OF_SYMPTOM = {DROPPED: EffectProblem.EFFECTS_DROPPED, DOUBLED: EffectProblem.EFFECTS_DOUBLED}
 
 
 class EffectsExplainer(Explainer):
@@ -38,7 +60,16 @@ class EffectsExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.sweeps is not None and run.audits.sweeps.jobs is not None
 
+    def counts(self, run: ExplainedRun) -> list[BudgetCount]:
+        return measured(EFFECTS_KEY)
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        for cell in run.audits.sweeps.cells if run.audits.sweeps else ():
+            if cell.judgment is Judgment.FAILED and cell.symptom in _OF_SYMPTOM:
+                table = cell.subject.name
+                harm = _OF_SYMPTOM[cell.symptom](table, Source.STATES("seen", cell.what), steps={Step.ROLLOUT})
+                harm.add("seen", cell.what)
+                yield harm.count(EFFECTS_KEY, 1, subject=table)
         for count in jobs_of(run).effects:
             yield from _of_effect(count, jobs_of(run))
 
@@ -47,7 +78,7 @@ class EffectsExplainer(Explainer):
         of_workers = [harm for harm in harms if harm.is_of_workers and harm.logged]
         errors = [harm for harm in of_workers if harm.kind is SkewCause.NEW_ERRORS]
         causes = [harm for harm in of_workers if harm not in errors]
-        at_stops = [harm for harm in harms if harm.kind in (JobProblem.FAULTY_STOP, JobProblem.JOBS_LOST)]
+        at_stops = [harm for harm in harms if harm.kind in _OF_STOPS]
         # The last jobs, of one version alone, have had their effects.
         is_of_mix = not any(State.AFTER_LOAD in count.lost for count in jobs_of(run).effects)
         for harm in harms:
@@ -66,7 +97,14 @@ def _of_effect(count: EffectCount, jobs: JobsAudit) -> Iterator[Harm]:
     """Yield the rows that a stop by the test has lost, and the others."""
     stop = next((stop for stop in jobs.stops if stop.outcome == "lost"), None)
     lost = dict(count.lost)
-    if stop and (rows := lost.pop(State.WORKER_STOP, 0)):
+    if count.servers and (rows := lost.pop(State.WORKER_STOP, 0)):
+        proof = Source.STOPS(
+            "lost", f"{count.describe_loss(rows)}: each time, the test stopped a new task just after them"
+        )
+        harm = EffectProblem.LATE_WRITES_LOST(listed(count.servers), proof, steps={Step.ROLLOUT})
+        harm.add("lost", proof.text)
+        yield harm.count(JOBS_LOST_KEY, rows)
+    elif stop and (rows := lost.pop(State.WORKER_STOP, 0)):
         harm = Harm(claim_of_stop(stop.service, stop), steps={Step.ROLLOUT}).count(JOBS_LOST_KEY, rows)
         harm.add("lost", f"{count.describe_loss(rows)}, {State.WORKER_STOP.description}")
         yield harm

@@ -36,6 +36,8 @@ class JobWatch:
         self._read_at = 0.0
         self.resumed = 0.0
         """When the control's pause of the workers ended, which has lengthened the jobs before it."""
+        self.until = math.inf
+        """When the ledger ended. Later jobs belong to experiments."""
         self.at_stops: dict[int, Fate] = {}
         """The fates that the worker stop tests have found, by job number."""
 
@@ -67,9 +69,13 @@ class JobWatch:
         self.consumers = {client: task for client in consumers if (task := tasks.clients[client])}
         if any(job.fingerprint for _, job in jobs):
             tasks.read_logs(self.broker_workers)
-        jobs = [(broker, self._with_consumer(job)) for broker, job in jobs]
+        jobs = [(broker, self._with_consumer(job)) for broker, job in jobs if job.enqueued < self.until]
         self.deliveries = list(map(self._with_stop, deliveries_of(jobs, self._witnesses)))
         return self.deliveries
+
+    def end(self) -> None:
+        self.refresh()
+        self.until = min(self.until, clock.now())
 
     def overdue(self) -> list[Delivery]:
         """Return the jobs that should have ended by the latest read."""

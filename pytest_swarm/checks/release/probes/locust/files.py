@@ -227,9 +227,10 @@ class LocustFiles:
             rows += observe_steps(State.NEW, [step], {cohort: Visitor.NEW}, file.control, is_of_old_file=False)
         return rows
 
-    def cause_jobs(self) -> None:
+    def cause_jobs(self, target: str = "") -> None:
         """Run the tasks only for their jobs, as users who need no further account."""
-        self._run_new(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
+        skipped = self._skipped(self._new, State.NEW)
+        self._run_new(Order(cohorts=list(self._returning), skipped=skipped, target=target))
 
     def exercise(self, target: str) -> None:
         """Run the tasks as a sweep of the new version does, and judge nothing."""

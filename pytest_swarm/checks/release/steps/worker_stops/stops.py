@@ -54,6 +54,12 @@ def stop_workers(stack: ObservedStack, stage: SwarmStage, names: Sequence[str], 
             background.stops[name] = replace(stops[name], other_signal=tried.signal, other_exit_seconds=seconds)
 
 
+def repeat_stops(stack: ObservedStack, stage: SwarmStage, background: BackgroundWork) -> None:
+    """Stop a further copy of each worker that has had a stop. The ledger has ended, so only the effects judge it."""
+    names = [name for name, stop in background.stops.items() if isinstance(stop, WorkerStop)]
+    _stop_copies(stack, stage, dict.fromkeys(names, Variation()))
+
+
 def _stop_copies(
     stack: ObservedStack, stage: SwarmStage, stops: Mapping[str, Variation]
 ) -> dict[str, WorkerStop | str]:
@@ -68,7 +74,7 @@ def _stop_copies(
     with stage.enter(blueprint, jobs) as site, contextlib.ExitStack() as cleanup:
         copies = site.workers
         assert copies is not None
-        is_by_effects = bool(background.witness.workers)
+        is_by_effects = bool(background.witness.workers) or jobs.until < clock.now()
         if is_by_effects:
             background.begin_stops()
             _await_first_effect(effects)

@@ -43,6 +43,7 @@ class TableWatch:
         self._probes: dict[_Database, BrokerProbe] = {}
         self._queues: list[tuple[_Database, str]] = []
         self._period = 0.0
+        self.started = 0.0
         self.is_searching = False
         self.problems: dict[str, str] = {}
         self.reached_limits: list[str] = []
@@ -63,7 +64,7 @@ class TableWatch:
 
     def start(self) -> None:
         """Follow the rows of all tables, until `end_search`."""
-        self._period = clock.now()
+        self.started = self._period = clock.now()
         databases = list(self._databases())
         most = math.ceil(_MAX_DATABASES * self._cluster.limit_factor)
         if databases[most:]:

@@ -6,32 +6,41 @@ from unittest import mock
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS, REPEATED, EffectCount
+from pytest_swarm.analysis.audits.release.jobs import OTHER_EFFECTS, REPEATED, UNREQUESTED, EffectCount
 from pytest_swarm.analysis.audits.release.observations import Weight
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.effects import observer
+from pytest_swarm.checks.release.observers.effects.effects import JobEffect
 from pytest_swarm.checks.release.observers.effects.observer import EffectsObserver
 from pytest_swarm.checks.release.observers.jobs.background import RUNNING_SECONDS, SWEEPS_FOR_A_JOB
 from pytest_swarm.runtime import clock
 
+MAILS = JobEffect("orders", "mails", 1, [], [])
 PERIODS = {State.OLD: (0, 1), State.MIGRATED: (2, 3), State.NEW: (4, 5)}
 
 
 @pytest.fixture
 def learned(monkeypatch):
-    def build(*, workers=("worker",), producers=(), tables=(), known=("mails",), effects_at=()):
+    def build(*, workers=("worker",), producers=(), tables=(), known=(MAILS,), effects_at=()):
         """`producers` have sent the jobs that a broker shows. `effects_at` are the starts of periods with effects."""
-        effects = mock.Mock(known=known, has_any=lambda began, *_: began in effects_at)
-        effects.counts.return_value = effects.surpluses.return_value = []
+        effects = mock.Mock(known=known, final=[], has_any=lambda began, *_: began in effects_at)
+        effects.surpluses.return_value = []
+        effects.unrequested.return_value = {}
+        monkeypatch.setattr(EffectsObserver, "_rates", lambda _: [])
         monkeypatch.setattr(observer, "JobEffects", lambda *_: effects)
         monkeypatch.setattr(clock, "now", lambda: 6.0)
-        background = mock.Mock(periods=PERIODS, swept=list(PERIODS), queues=Fake(stalled={}))
-        background.jobs = Fake(refresh=lambda: producers, producer_of=str, deliveries=[], at_stops={}, first_pause=0)
+        background = mock.Mock(periods=dict(PERIODS), swept=list(PERIODS), queues=Fake(stalled={}))
+        background.jobs = Fake(refresh=lambda: producers, producer_of=str, deliveries=[], at_stops={}, first_pause=60)
         background.jobs.table_worker = ""
+        background.jobs.end = lambda: None
+        background.stops = {}
         background.roles.unobserved = set(workers)
         background.roles.listening = {"admin"}
-        background.brokers.tables = Fake(is_searching=True, names=tables)
-        own = EffectsObserver(mock.Mock(observer=lambda _: background))
+        background.brokers.tables = Fake(is_searching=True, names=tables, started=-20)
+        effects.old_until = 3
+        stack = mock.Mock(observer=lambda _: background, table=Fake(rows=[]))
+        stack.timeline.disturbances.return_value = []
+        own = EffectsObserver(stack)
         own.learn()
         return own, background
 
@@ -65,12 +74,36 @@ def test_a_state_of_the_release_without_any_effect_is_untested(learned):
 def test_other_effects_and_repeated_jobs_only_warn(learned):
     own, _ = learned(effects_at=[2, 4])
     count = EffectCount(source="orders", table="mails", rows=9, done=4, lost={}, has_changed=True)
-    own.effects.counts.return_value = [count]
+    own.effects.final = [count]
     own.effects.surpluses.return_value = [(State.UPDATE, "mails", 1), (State.WORKER_STOP, "mails", 0)]
+    own.conclude(None)
 
     rows = [(row.state, row.symptom, row.weight) for row in own.last_rows(Audits())]
 
     assert rows == [(State.NEW, OTHER_EFFECTS, Weight.HINT), (State.UPDATE, REPEATED, Weight.HINT)]
+
+
+@pytest.mark.parametrize(
+    ("extras", "idle", "symptoms"),
+    [
+        ([-10, 5], None, []),
+        ([5], [70, 85], []),
+        ([5], [], [REPEATED]),
+        ([-10, 5, 5.1], [70, 85], []),
+        ([-10, 5, 5.1], [70, 70.1, 85, 85.1], [UNREQUESTED]),
+    ],
+    ids=["as before", "unseen before", "a repeated job", "twice only in the update", "in each replica"],
+)
+def test_a_scheduler_warns_only_if_it_writes_more_without_any_request(learned, extras, idle, symptoms):
+    own, _ = learned(effects_at=[2, 4])
+    own.effects.surpluses.return_value = [(State.NEW, "mails", len(extras))]
+    own.effects.unrequested.return_value = {"mails": extras}
+    own.effects.idle.return_value = {"mails": idle}
+
+    own.conclude(None)
+
+    assert [row.symptom for row in own.last_rows(Audits())] == symptoms
+    assert own.effects.idle.called is (idle is not None)
 
 
 @pytest.mark.parametrize(

@@ -7,11 +7,12 @@ import pytest
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.effects.effects import (
     JobEffect,
-    count_of,
     effects_among,
+    has_risen,
     unexplained,
     with_effects,
 )
+from pytest_swarm.checks.release.observers.effects.rates import Rates
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_rows import Activity
 from pytest_swarm.checks.release.observers.jobs.ledger import Delivery
@@ -76,7 +77,7 @@ def test_a_job_that_a_broker_has_seen_to_fail_is_not_counted_again():
 
 
 def test_rows_that_a_migration_adds_need_no_effect():
-    assert count_of(effect([1], []), [1], [], lambda _: State.MIGRATION).lost == {}
+    assert Rates(effect([1], []), [1], [], lambda _: State.MIGRATION).seen == {}
 
 
 def test_an_effect_settles_the_outcome_of_the_job_that_came_with_its_row():
@@ -90,12 +91,26 @@ def test_an_effect_settles_the_outcome_of_the_job_that_came_with_its_row():
     assert [each.fate for each in settled] == ["finished", "unknown", "unknown", "unknown", "finished"]
 
 
-@pytest.mark.parametrize(("lacking", "lost"), [(1, {State.WORKER_STOP: 8}), (10, {})])
-def test_a_few_rows_of_a_steady_time_do_not_hide_the_losses_of_a_stop(lacking, lost):
-    missing = [*range(8), *range(20, 20 + lacking)]
+def test_a_scheduler_may_add_a_few_rows_to_the_table_of_an_effect():
+    orders = [*range(0, 90, 3), 98, 99]
+    invoices = sorted([*(time + 0.1 for time in orders[:-2]), 101, 101, 31, 61])
 
-    count = count_of(
-        effect(range(40), []), missing, [(10, 40)], lambda time: State.WORKER_STOP if time < 10 else State.NEW
-    )
+    (found,) = effects_among({"orders": Activity(orders, held=2), "invoices": Activity(invoices)}, 100, 110)
 
-    assert (count.has_changed, count.lost) == (True, lost)
+    assert (found.missing(), found.extras()) == ([], [31, 61])
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ([5], [35, 50], False),
+        ([], [35, 50], False),
+        ([], [], False),
+        ([5, 5.1], [35, 35.1, 50, 50.1], False),
+        ([5], [35, 35.1, 50, 50.1], True),
+        ([5], range(30, 60, 2), True),
+    ],
+    ids=["as before", "not seen before", "none", "always two", "in each replica", "far more often"],
+)
+def test_rows_without_requests_rise_with_more_at_once_or_with_a_far_higher_rate(before, after, expected):
+    assert has_risen(before, 20, after, 30) is expected

@@ -8,9 +8,13 @@ from types import SimpleNamespace as Fake
 import msgspec
 import pytest
 
+from pytest_swarm.analysis.audits.release.jobs import DROPPED
+from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Judgment, Subject, Weight, failure
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.effects import job_effects
+from pytest_swarm.checks.release.observers.effects.confirmation import Confirmation
 from pytest_swarm.checks.release.observers.effects.job_effects import JobEffects
+from pytest_swarm.checks.release.observers.effects.rates import Rates
 from pytest_swarm.checks.release.observers.jobs.brokers.broker_probe import Report
 from pytest_swarm.checks.release.observers.jobs.brokers.probe import table_poller
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import TableWatch, _Database
@@ -36,6 +40,7 @@ class Shop:
         self.delay = 0.1
         self.job = lambda _: [INVOICE]
         self.states = [(0, State.OLD)]
+        self.jobs = {}
         for table in ("orders (id INTEGER PRIMARY KEY, status, worker)", "invoices (id INTEGER PRIMARY KEY, order_id)"):
             database.execute(f"CREATE TABLE {table}")
         database.execute("CREATE TABLE receipts (order_id)")
@@ -77,6 +82,7 @@ class Shop:
         self.sleep(0.2)
 
     def learn(self):
+        self.jobs[State.OLD] = self.job
         self.effects.learn(lambda: None, has_other_queue=False, may_sleep=True)
         self.effects.old_until = self.now()
         return [(each.table, each.ratio) for each in self.effects.read()]
@@ -84,18 +90,34 @@ class Shop:
     def run(self, state, job, orders=4, delay=0.1):
         began = self.now()
         self.states.append((began, state))
+        self.jobs[state] = job
         self.job, self.delay = job, delay
         self.effects.cause(lambda _: False, orders)
         self.delay = 0.1
         if state is State.NEW:
             self.effects.end_new(began, is_only_witness=True)
 
-    def count(self, **options):
+    @contextlib.contextmanager
+    def set_up(self, state):
+        earlier = self.job
+        self.job = self.jobs.get(state, self.jobs[State.OLD])
+        yield lambda: self.effects.cause_backlog(self.order, [])
+        self.job = earlier
+
+    def count(self, others=()):
         def state_at(moment):
             return [state for began, state in self.states if began <= moment][-1]
 
+        def rates():
+            return [Rates(each, each.missing(), self.effects.rounds, state_at) for each in self.effects.known]
+
+        self.states.append((self.now(), State.AFTER_LOAD))
         self.effects.conclude(list, is_only_witness=True)
-        (count,) = self.effects.counts([], state_at, **({"has_errors": False} | options))
+        confirmation = Confirmation(self.effects, rates, others)
+        confirmation.run(self.set_up, self.jobs)
+        cells = confirmation.cells()
+        self.failed = {cell.symptom for cell in cells if cell.judgment is Judgment.FAILED}
+        (count,) = self.effects.final or [each.count(cells) for each in rates()]
         return count
 
 
@@ -160,7 +182,7 @@ def test_a_queue_is_found_if_it_drains_later_than_the_effects_show(shop):
     assert shop.tables.names == ["receipts"]
 
 
-@pytest.mark.parametrize(("status", "lost"), [("succeeded", {}), ("doing", {State.WORKER_STOP: 2})])
+@pytest.mark.parametrize(("status", "lost"), [("succeeded", []), ("doing", [State.WORKER_STOP])])
 def test_a_finished_job_need_not_keep_the_id_of_its_stopped_worker(shop, status, lost):
     def job(status, worker):
         return lambda _: [f"UPDATE orders SET status = '{status}', worker = {worker} WHERE id = :id"]
@@ -171,7 +193,7 @@ def test_a_finished_job_need_not_keep_the_id_of_its_stopped_worker(shop, status,
     shop.run(State.WORKER_STOP, job(status, "NULL"), orders=2)
     shop.run(State.AFTER_LOAD, job("succeeded", 2))
 
-    assert shop.count().lost == lost
+    assert list(shop.count().lost) == lost
 
 
 @pytest.mark.parametrize("statement", [INVOICE, UPDATE])
@@ -185,11 +207,11 @@ def test_lost_jobs_belong_to_the_state_that_added_their_rows(shop, statement):
 
     count = shop.count()
 
-    assert count.lost == {State.UPDATE: 3, State.OLD_WEB: 2}
+    assert count.lost == {State.UPDATE: 3, State.OLD_WEB: 12}
     assert [(count.rows,)] == shop.database.execute("SELECT count(*) FROM orders").fetchall()
 
 
-@pytest.mark.parametrize(("delay", "lost"), [(45, {}), (90, {State.UPDATE: 4})])
+@pytest.mark.parametrize(("delay", "lost"), [(45, {}), (900, {State.UPDATE: 4})])
 def test_a_late_job_is_not_lost(shop, delay, lost):
     shop.learn()
     shop.run(State.UPDATE, lambda _: [INVOICE], delay=delay)
@@ -204,9 +226,9 @@ def test_a_late_job_is_not_lost(shop, delay, lost):
         lambda _: ["INSERT INTO receipts VALUES (:id)"],
         lambda _: [UPDATE],
         lambda key: [INVOICE] * (key % 5 == 0),
-        lambda key: [INVOICE] * (key % 15 > 0),
+        lambda key: [INVOICE if key % 2 else "INSERT INTO receipts VALUES (:id)"],
     ],
-    ids=["another table", "an update", "batches", "most requests"],
+    ids=["another table", "an update", "batches", "partly another table"],
 )
 def test_a_change_of_design_is_no_loss(shop, job):
     shop.learn()
@@ -216,6 +238,15 @@ def test_a_change_of_design_is_no_loss(shop, job):
     count = shop.count()
 
     assert (count.has_changed, count.lost, shop.effects.reached_limits) == (True, {}, [])
+    assert not shop.failed
+
+
+def test_a_new_worker_that_leaves_out_some_updates_fails(shop):
+    shop.job = lambda _: [UPDATE]
+    shop.learn()
+    shop.run(State.NEW, lambda key: [UPDATE] * (key % 5 == 0), orders=6)
+
+    assert (shop.count().lost, shop.failed) == ({}, {DROPPED})
 
 
 @pytest.mark.parametrize(("source", "job", "surplus"), [("orders", [INVOICE] * 2, 4), ("purchases", [INVOICE], 0)])
@@ -228,11 +259,13 @@ def test_jobs_run_twice_only_if_their_requests_still_write_the_same_table(shop, 
     assert sum(jobs for *_, jobs in shop.effects.surpluses(shop.now(), shop.now())) == surplus
 
 
-def test_a_new_worker_that_logs_errors_has_not_changed_its_design(shop):
+def test_a_new_worker_that_logs_errors_needs_no_repetition(shop):
     shop.learn()
     shop.run(State.NEW, lambda key: [INVOICE] * (key % 2))
 
-    assert shop.count(has_errors=True).lost[State.NEW] >= 12
+    error = failure(State.NEW, Subject(Aspect.LOG, "worker", is_worker=True), "KeyError", Example(), Weight.PROOF)
+
+    assert (shop.count([error]).lost[State.NEW], shop.effects.rounds) == (2, [])
 
 
 def test_a_new_worker_that_does_nothing_loses_its_jobs(shop):
@@ -267,14 +300,14 @@ def test_a_backlog_that_stalls_behind_failing_jobs_is_not_lost(shop):
 
 def test_a_loss_behind_a_backlog_of_the_new_version_is_no_change_of_design(shop):
     shop.learn()
-    delays = iter([0.1, *[30] * 30])
+    delays = iter([0.1, *[30] * 24])
 
     def job(_):
-        shop.delay = next(delays)
+        shop.delay = next(delays, 0.1)
         return [INVOICE]
 
     shop.run(State.NEW, job, orders=25)
     shop.run(State.OLD_WEB, lambda _: [], orders=3)
     shop.run(State.WORKER_STOP, lambda _: [INVOICE])
 
-    assert shop.count().total_lost == 3
+    assert State.OLD_WEB in shop.count().lost

@@ -1,13 +1,15 @@
 """From the jobs in a broker to the verdict."""
 
 import itertools
+from unittest import mock
 
 import pytest
 
 from pytest_swarm.analysis.audits.release.jobs import EffectCount
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.checks.release.observers.effects.job_effects import JobEffects
+from pytest_swarm.checks.release.observers.effects import observer
+from pytest_swarm.checks.release.observers.effects.observer import EffectsObserver
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.release.observers.jobs.brokers.states import QueueName, QueueState
 
@@ -188,7 +190,7 @@ def test_rows_without_their_effect_are_one_problem(stack, monkeypatch, lost, set
     counts = [
         EffectCount(source="orders", table=table, rows=80, done=77, lost=lost) for table in ("invoices", "orders")
     ]
-    monkeypatch.setattr(JobEffects, "counts", lambda *_, **__: counts)
+    monkeypatch.setattr(EffectsObserver, "_counts", lambda *_: counts)
 
     run = stack(**settings).release()
 
@@ -201,7 +203,10 @@ def test_rows_without_their_effect_are_one_problem(stack, monkeypatch, lost, set
 
 def test_other_effects_only_warn(stack, monkeypatch):
     count = EffectCount(source="orders", table="invoices", rows=80, done=50, lost={}, has_changed=True)
-    monkeypatch.setattr(JobEffects, "counts", lambda *_, **__: [count])
+    monkeypatch.setattr(EffectsObserver, "_counts", lambda *_: [count])
+    monkeypatch.setattr(
+        observer, "JobEffects", lambda *_: mock.Mock(known=[], final=[count], resumed=0, reached_limits=[])
+    )
 
     run = stack().release()
 

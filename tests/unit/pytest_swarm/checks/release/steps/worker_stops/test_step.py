@@ -21,12 +21,13 @@ def stops_of(monkeypatch):
         jobs = mock.Mock(deliveries=[Fake(service=name, version=version) for name, version in versions.items()])
         background = Fake(stops={}, jobs=jobs, roles=Fake(both=both), witness=Fake(workers=by_effects))
         background.active_workers = lambda: list(versions)
-        background.effects = Fake(known=[])
+        background.effects = Fake(resumed=0.0)
         swept = mock.MagicMock(reason_of=str)
         swept.stack.release = Fake(services=versions, changes=changed, added=added)
         swept.stack.observer = lambda _: background
         monkeypatch.setattr(WorkerStopsStep, "_obstacle_to_stops", lambda _: obstacle)
         monkeypatch.setattr(step, "stop_workers", stop)
+        monkeypatch.setattr(step, "ServerStops", mock.Mock())
         WorkerStopsStep(swept).run()
         return background.stops
 
