@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.cluster.compose.compose_program import compose_command
-from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_file, reject_bare_cr
+from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_file, reject_bare_cr, require_utf8
 from pytest_swarm.cluster.compose.env_files import readable_values
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY, ExportView
 from pytest_swarm.cluster.compose.hooks import with_one_shots
@@ -114,6 +114,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
         model, warnings = compose.read(needs_dotenv=needs_dotenv)
     whole = compose.read_all_profiles()
     reject_bare_cr(_env_files_of_active(whole, model), files[0].parent)
+    require_utf8(_env_files_of_active(whole, model))
     model, hook_notes = with_one_shots(model)
     declared, _ = with_one_shots(whole)
     services = _services_and_jobs(whole) | (model.get("services") or {})

@@ -34,12 +34,26 @@ def reject_bare_cr(files: Iterable[Path], folder: Path) -> None:
             raise BadStack(_CR_ERROR.format(file=file.relative_to(folder) if file.is_relative_to(folder) else file))
 
 
+def require_utf8(files: Iterable[Path]) -> None:
+    """Raise BadStack for an `env_file` whose values Compose would garble, and that `docker stack deploy` refuses."""
+    for file in files:
+        try:
+            _content_of(file).decode()
+        except UnicodeDecodeError as error:
+            line = error.object.count(b"\n", 0, error.start) + 1
+            raise BadStack(f"{file}, line {line}: a character is not UTF-8: save the file as UTF-8") from None
+
+
 def _has_bare_cr(file: Path) -> bool:
+    return _BARE_CR.search(_content_of(file)) is not None
+
+
+def _content_of(file: Path) -> bytes:
     try:
         # A secret manager may provide the file as a pipe, which only Compose may read.
-        return file.is_file() and _BARE_CR.search(file.read_bytes()) is not None
+        return file.read_bytes() if file.is_file() else b""
     except OSError:  # Compose reports that
-        return False
+        return b""
 
 
 def env_file_error(problem: str) -> str:

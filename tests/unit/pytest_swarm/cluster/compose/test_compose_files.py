@@ -143,6 +143,14 @@ def test_an_env_file_with_bare_cr_line_ends_is_named(tmp_path: Path, name: str, 
 
 
 @pytest.mark.integration
+def test_an_env_file_in_another_encoding_is_refused_without_its_value(tmp_path: Path) -> None:
+    (tmp_path / "web.env").write_text("A=1\nSHOP=Café\n", "cp1252")
+
+    with pytest.raises(BadStack, match=r"web\.env, line 2: a character is not UTF-8: save the file as UTF-8$"):
+        merged(tmp_path, "services: {web: {image: w, env_file: web.env}}")
+
+
+@pytest.mark.integration
 def test_variables_are_interpolated_anywhere(tmp_path: Path) -> None:
     """A path with a variable cannot be read without its value."""
     (tmp_path / ".env").write_text("FOLDER=parts\nPAIR=A=b\nUNUSED=x\n")
