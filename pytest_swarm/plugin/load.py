@@ -149,18 +149,17 @@ class Load:
             through: A proxy, or its name, that receives the requests and forwards them to the service.
             expect_change: Whether a run is unproven if nothing changed during it.
 
-        Keyword Args:
-            rate: Requests per second, on a fixed schedule: an open load. Latency counts from when a request was due.
-            users: The number of clients in a closed load, or of a Locust file's users (default: 10).
-            requests: How many requests a closed load sends in total (default: 500). With `None`, which is the default
-                for a stack, it outlasts the block.
-            duration: How long a load with `rate`, `users` or `locustfile` lasts.
-            deadline: The time after which a closed load sends no further request (default: 300 s).
-            failure_pause: How long a client of a closed load pauses after a failed request (default: 0.2 s).
-            late_after: How far a request of an open load may fall behind its schedule (default: 0.5 s). A later one is
-                not sent, which makes the run invalid.
-            minimum_rate: The run is invalid if it averages fewer requests per second.
+        Keyword Args: Most tests need only these
             locustfile: The path of your Locust file, which runs unchanged. Its `duration` begins with the block.
+            users: The number of clients in a closed load, or of a Locust file's users (default: 10).
+            rate: Requests per second, on a fixed schedule: an open load. Latency counts from when a request was due.
+            path: The path and query, if there is no `url` (default: `"/"`). With a Locust file, it names the request of
+                the shutdown check.
+            expect: The successful statuses, such as `307`, `(200, 404)` or `"200-399"` (default: 2xx). Redirects are
+                not followed, but without `expect`, a load on `/` moves to the page of the same origin to which that
+                redirects. For a Locust file, the error statuses to accept, also by route: `{"POST /bookings": 409}`.
+
+        Keyword Args: A Locust file
             env: Environment variables for the Locust file.
             options: Further arguments for Locust's command line, such as `"--spawn-rate 2"`.
             tags: Run only the Locust tasks with one of these tags.
@@ -171,18 +170,20 @@ class Load:
             crawl: The sweeps also follow the application's links, call the reads of its OpenAPI document, and submit
                 its forms. Without a Locust file, they start at `path`. `False` turns that off.
             exclude_paths: Patterns such as `"/admin/*"` for the paths that `crawl` must not request.
+
+        Keyword Args: Where the requests go
             url: The URL as users request it, which sets the scheme, the path, and the name in the `Host` header and in
                 TLS. Requests go to its port if that is published. It replaces a Locust file's `host`.
             scheme: `"http"` (the default) or `"https"`, if there is no `url`. Any certificate is then accepted.
             port: The published port that gets the requests (default: the first one).
-            path: The path and query, if there is no `url` (default: `"/"`). With a Locust file, it names the request of
-                the shutdown check.
             targets: The nodes that get requests, in turn: `"one-node"` (the default: the first, or another once that is
                 killed), `"all-nodes"`, `"task-nodes"` (those that run a task), or node names. For host-mode ports,
                 nodes without a task are skipped. With a Locust file, each new connection goes to the next node.
             connect_to: Connect to another address than that of `url`, as curl does: `"shop.example:443::8443"`.
             insecure: Accept any TLS certificate. Otherwise it must be valid for the host of `url`.
             cacert: The CA certificates to verify the server with: the `Path` of a PEM file, or its text.
+
+        Keyword Args: The request
             method: The HTTP method (default: GET, or POST with a body).
             headers: The headers of each request. With a Locust file, they add to or replace those of the file.
             body: The body, as text or bytes. It is sent as it is, so give its Content-Type in `headers`.
@@ -190,13 +191,8 @@ class Load:
             body_bytes: The size of the filler that a POST, PUT or PATCH without a body sends (default: 1).
             body_seconds: Spread the upload of the body over this time, as a slow client does.
             cookies: Give each client a cookie jar.
-            keep_alive: Reuse connections. By default, each request opens its own.
-            first_source_port: The first of the fixed ports from which the clients of a closed load connect.
-            connect_timeout: How long a request may wait for its connection (default: 5 s).
-            read_timeout: How long a request may wait for its response (default: 30 s).
-            expect: The successful statuses, such as `307`, `(200, 404)` or `"200-399"` (default: 2xx). Redirects are
-                not followed, but without `expect`, a load on `/` moves to the page of the same origin to which that
-                redirects. For a Locust file, the error statuses to accept, also by route: `{"POST /bookings": 409}`.
+
+        Keyword Args: What counts as a success
             contains: Text that a response must contain.
             until: Text that a response must end with, ignoring whitespace. Without it, a stream that a stopping task
                 ends early but cleanly counts as a success.
@@ -208,11 +204,29 @@ class Load:
                 still be there at the end. `run.writes` has the counts.
             read_back_contains: Text that shows a write as stored, or its job as done.
             read_back_timeout: How long an acknowledged write may take to appear (default: 30 s).
+            longest_request: How long a request must survive a task's stop signal in the shutdown check.
+
+        Keyword Args: The length and the pace
+            requests: How many requests a closed load sends in total (default: 500). With `None`, which is the default
+                for a stack, it outlasts the block.
+            duration: How long a load with `rate`, `users` or `locustfile` lasts.
+            deadline: The time after which a closed load sends no further request (default: 300 s).
+            failure_pause: How long a client of a closed load pauses after a failed request (default: 0.2 s).
+            late_after: How far a request of an open load may fall behind its schedule (default: 0.5 s). A later one is
+                not sent, which makes the run invalid.
+            minimum_rate: The run is invalid if it averages fewer requests per second.
+
+        Keyword Args: Connections
+            keep_alive: Reuse connections. By default, each request opens its own.
+            first_source_port: The first of the fixed ports from which the clients of a closed load connect.
+            connect_timeout: How long a request may wait for its connection (default: 5 s).
+            read_timeout: How long a request may wait for its response (default: 30 s).
             websocket: A path at which ten further clients keep a WebSocket open.
             websocket_message: Text that each WebSocket sends when it connects.
             websocket_heartbeat: Text that each WebSocket sends every five seconds.
             stream: A path at which ten further clients keep an event stream open.
-            longest_request: How long a request must survive a task's stop signal in the shutdown check.
+
+        Keyword Args: Several processes
             workers: The number of processes on this machine that share the users or the rate (default: 1).
             remote_workers: The number of further processes, which join from other machines with `swarm-rollout worker`.
             master_address: The address at which they join (default: `"127.0.0.1:5557"`). It has no authentication, so

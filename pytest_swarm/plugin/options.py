@@ -9,10 +9,22 @@ import pytest
 
 from pytest_swarm.options import DECLARATIONS, Options, boolean, build_options, docker_major
 
+_GROUPS = {
+    "swarm clusters and rolling updates": "nodes engine report-dir loss-budget keep",
+    "swarm: the local cluster": "managers docker-version docker-from allow-host-port reuse skip-without-docker",
+    "swarm: the checks": "repeat fail-unproven no-shutdown-check limit-factor",
+    "swarm: baselines": "save compare compare-fail storage",
+    "swarm: searches": "histories seed shrink-time search-fail-on search-time",
+    "swarm: an existing swarm": "context host target allow-faults with-registry-auth",
+}
+"""The options under each title of `--help`. Most runs need only the first."""
+
 
 def register(parser: pytest.Parser) -> None:
     """Declare each option and its ini key; the help names its environment variable."""
-    group = parser.getgroup("swarm", "swarm clusters and rolling updates")
+    groups: dict[str, pytest.OptionGroup] = {}
+    for title, names in _GROUPS.items():
+        groups |= dict.fromkeys(names.split(), parser.getgroup(title if groups else "swarm", title))
     # `swarm_nodes = 2` is a number in TOML, and "2" is accepted as well.
     ini_types: dict[Callable[[str], Any], Any] = {docker_major: int | str, boolean: "bool"}
     ini_types |= {option.parse: int | str for option in DECLARATIONS if option.metavar in ("N", "DURATION")}
@@ -21,7 +33,7 @@ def register(parser: pytest.Parser) -> None:
         # argparse formats its help; the ini help is printed as it is.
         escaped = f"{text} [environment {option.variable}, ini {option.key}]".replace("%", "%%")
         value: dict[str, Any] = {"metavar": option.metavar} if option.metavar else {"action": "store_const", "const": 1}
-        group.addoption(option.flag, dest=option.key, default=None, help=escaped, **value)
+        groups[option.name].addoption(option.flag, dest=option.key, default=None, help=escaped, **value)
         try:
             parser.addini(option.key, text, type=ini_types.get(option.parse), default=None)
         except (AssertionError, TypeError, ValueError):  # pytest before 9.2 has no union types

@@ -71,7 +71,7 @@ def parameters(function: Callable[..., object]) -> dict[str, object]:
 
 def explanations(function: Callable[..., object]) -> dict[str, str]:
     """Return the entries of a docstring's `Args:` and `Keyword Args:`, by name."""
-    sections = re.findall(r"^(?:Keyword )?Args:\n((?: {4}.+\n)+)", f"{inspect.getdoc(function)}\n", re.M)
+    sections = re.findall(r"^(?:Keyword )?Args:.*\n((?: {4}.+\n)+)", f"{inspect.getdoc(function)}\n", re.M)
     entries = re.findall(r"^ {4}(\*{0,2}\w+): (.+\n(?: {8}.+\n)*)", "".join(sections), re.M)
     return {re.sub(r"^\*(?=\w)", "", name): " ".join(text.split()) for name, text in entries}
 

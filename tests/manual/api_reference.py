@@ -19,7 +19,7 @@ _WIDTH = 100
 _EXAMPLE_HEADING = "**Examples:**"
 _CONFIG: griffe2md.ConfigDict = {"show_signature_annotations": True}
 _PARAMETERS = """\
-**{{ "Keywords" if section.kind.value == "other parameters" else "Parameters" }}:**
+**{{ section.title or ("Keywords" if section.kind.value == "other parameters" else "Parameters") }}:**
 {% for parameter in section.value %}
 - `{{ parameter.name }}`: {{ parameter.description | indent(2) }}
 {%- endfor %}"""
