@@ -160,7 +160,8 @@ class HookReports:
     """What the hooks have written, as `hooks/__init__.py` describes it. `texts` are by service."""
 
     def __init__(self, texts: Mapping[str, str]) -> None:
-        self.loaded: set[int] = set()
+        self.loaded: dict[int, set[str]] = {}
+        """The services that have loaded each file."""
         self.ran: set[tuple[int, int]] = set()
         self.owners: dict[tuple[int, int], tuple[int, str]] = {}
         """The first line and the name of the function around each line of a file."""
@@ -175,14 +176,14 @@ class HookReports:
         return min(self._rounds[service, runtime].values(), default=-1) >= due
 
     def has_run_all(self, files: Iterable[int]) -> bool:
-        return self.loaded.issuperset(files) and self.ran.issuperset(self.owners)
+        return self.loaded.keys() >= set(files) and self.ran.issuperset(self.owners)
 
     def _add(self, service: str, fields: list[str]) -> None:
         match fields:
             case ["process", runtime, process, reported]:
                 self._rounds[service, runtime][process] = float(reported)
             case ["loaded", number]:
-                self.loaded.add(int(number))
+                self.loaded.setdefault(int(number), set()).add(service)
             case ["line", number, line, ran, start, name]:
                 place = int(number), int(line)
                 # V8 knows an inner function only once the outer one has run.

@@ -199,7 +199,9 @@ class Tracer(LaterStep):
         redact = Mask.of(self._cluster.confidential).clean
         files = []
         for number, change in enumerate(self._changes):
-            own = (doubts[name] for name in doubts if change.runtime in self._runtimes.get(name, ()))
+            # The file is another service's if only that has loaded it.
+            users = {*self._reports.loaded.get(number, doubts), *self._silent()}
+            own = (doubts[name] for name in doubts if name in users and change.runtime in self._runtimes.get(name, ()))
             files.append(change.traced(number, self._reports, self._failure or next(own, ""), redact))
         return ChangedCodeAudit(files=tuple(files))
 

@@ -54,6 +54,12 @@ def test_a_line_that_may_have_run_unseen_is_unknown(monkeypatch, script, reason)
     assert audit.metrics() == {}
 
 
+def test_a_gap_in_a_workers_evidence_leaves_the_servers_file_known(monkeypatch):
+    audit = TracedStack(monkeypatch, server=[2], unobserved={"worker"}, without_file="worker").trace()
+
+    assert str(audit) == "Ran 1 of 2 changed functions; not run: `refund` (shop.py:4)."
+
+
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
@@ -101,7 +107,7 @@ def test_comments_are_no_change(monkeypatch, path, new):
 def test_a_damaged_report_is_skipped():
     reports = HookReports({"web": "line\tx\t1\t1\t0\t\nloaded\t0\nprocess\tpython\t1\tinf\nloaded\t1"})
 
-    assert (reports.loaded, reports.ran) == ({0}, set())
+    assert (reports.loaded, reports.ran) == ({0: {"web"}}, set())
 
 
 def test_the_hooks_keep_the_values_of_the_image_and_the_service():

@@ -48,6 +48,8 @@ class TracedStack:
     silent: str = ""
     """The service whose runtime ignores the hook."""
     crashing: str = ""
+    without_file: str = ""
+    """The service that never loads the changed file."""
     diverted_sweeps: int = 0
     """The sweeps whose job goes to the paused worker."""
     job_fate: Fate = Fate.FINISHED
@@ -127,5 +129,6 @@ class TracedStack:
         texts = {}
         for name in self.ran.keys() - {self.silent}:
             lines = [f"line\t0\t{line}\t{int(line in self.ran[name])}\t{FUNCTIONS[line]}" for line in FUNCTIONS]
-            texts[name] = "\n".join(["process\tpython\t1\tinf", *lines, "loaded\t0", ""])
+            lines = [] if name == self.without_file else [*lines, "loaded\t0"]
+            texts[name] = "\n".join(["process\tpython\t1\tinf", *lines, ""])
         return HookReports(texts)
