@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
+from pytest_swarm.checks.schema.fingerprints import FEWEST_ROWS
 from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
@@ -39,7 +39,7 @@ def seconds_of(probe: DatabaseProbe) -> float:
     (count,) = probe.counts().values()
     seconds = time.perf_counter() - started
     assert count.rows in (SMALL, LARGE)
-    assert [len(window) for window in count.windows or ()] == [WINDOW_ROWS, WINDOW_ROWS]
+    assert len(count.sample or ()) >= len(count.newest or ()) == FEWEST_ROWS
     return seconds
 
 

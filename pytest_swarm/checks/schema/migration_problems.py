@@ -48,6 +48,11 @@ class MigrationProblem(ProblemKind):
         "The {subject[1]} deletes rows of {subject[0]}",
         "If these rows are still needed, correct the statement that deletes them.",
     )
+    VALUES_LOST = (
+        Rank.DATA,
+        "The {subject[1]} destroys the values of {subject[0]}",
+        "If these values are still needed, copy them first, or correct the statement that erases them.",
+    )
     ROWS_STRANDED = (
         Rank.DATA,
         "Rows that the old version writes to {subject} never reach the new version",
@@ -67,16 +72,25 @@ def harms_of_migration(run: Measured) -> Iterator[Harm]:
         proof = Source.DATABASES("rows", str(rows))
         if isinstance(rows, StrandedRows):
             harm = MigrationProblem.ROWS_STRANDED(rows.table, proof, steps={Step.ROLLOUT})
-        else:
+            yield harm.count(ROWS_KEY, rows.rows, subject=rows.table)
+        elif not (rows.is_dropped and is_on_empty_volume(run, rows.service)):
             step = Step.ROLLBACK if rows.step is State.ROLLBACK else Step.ROLLOUT
-            harm = MigrationProblem.ROWS_LOST((rows.table, str(rows.step)), proof, steps={step})
-        yield harm.count(ROWS_KEY, rows.rows, subject=rows.table)
+            kind = MigrationProblem.VALUES_LOST if rows.column else MigrationProblem.ROWS_LOST
+            harm = kind((rows.subject, str(rows.step)), proof, steps={step})
+            # A limit for a table covers those of its columns that have none.
+            named = [name for name in (rows.subject, rows.table) if f"{ROWS_KEY}.{name}" in run.budget.limits]
+            yield harm.count(ROWS_KEY, rows.rows, subject=next(iter(named), rows.subject))
+
+
+def is_on_empty_volume(run: Measured, service: str) -> bool:
+    """Whether the database has started on an empty volume. Then it has not dropped its tables."""
+    return any(found.cause is Cause.EMPTY_VOLUME and found.full_name.endswith(f"_{service}") for found in run.inferred)
 
 
 def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
     schema = run.audits.schema or SchemaAudit()
     yield from _of_locks(schema, harms)
-    yield from _of_vanished_rows(schema.vanished_rows, harms, run.ledger)
+    yield from _of_vanished_rows(schema.deleted_rows, harms, run.ledger)
     yield from _of_rewritten_values(schema, harms)
     if schema.shows_no_change:
         yield from (_without_its_fix(harm) for harm in harms if Trait.BLAMES_THE_SCHEMA in harm.traits)
@@ -103,7 +117,7 @@ def _of_rewritten_values(schema: SchemaAudit, harms: Sequence[Harm]) -> Iterator
     values = schema.rewritten_values
     failing = [harm for harm in harms if Trait.FOLLOWS_A_MIGRATION in harm.traits]
     is_of_schema = any(shows_wrong_schema(logged.line) for harm in failing for logged in harm.logged)
-    if values and failing and not (schema.changes or schema.vanished_rows or is_of_schema):
+    if values and failing and not (schema.changes or schema.deleted_rows or is_of_schema):
         first, *others = map(str, values)
         names = listed(f"{each.table}.{each.column}" for each in values)
         claim = MigrationProblem.VALUES_REWRITTEN.claim(names, Source.DATABASES("rows", first))

@@ -1,25 +1,23 @@
-"""Reads the rows and the lock waits of a service's databases. All methods raise what `read_errors` lists."""
+"""Reads the rows and the lock waits of a service's databases. The probes raise what `read_errors` lists."""
 
 from __future__ import annotations
 
 import contextlib
-import json
+import dataclasses
+import functools
 import secrets
 import sqlite3
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
-import msgspec
-
-from pytest_swarm.checks.schema import key_windows, keyed_tables, locks, row_counts, sqlite_rows
-from pytest_swarm.checks.schema.keyed_tables import KeyedTable
+from pytest_swarm.checks.schema import fingerprints, locks, mongo_rows, row_counts, sample_queries, sqlite_rows
+from pytest_swarm.checks.schema.fingerprints import SampledTable
 from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
-from pytest_swarm.checks.schema.sqlite_rows import SqliteTable
-from pytest_swarm.cluster.node_program import invocation
-from pytest_swarm.runtime.one_line import failure_line
-from pytest_swarm.stack.database import catalog, sqlite_copy, sqlite_files
-from pytest_swarm.stack.database.container_access import Container, Unreadable
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.database import catalog, mongo_client, sqlite_copy, sqlite_files
+from pytest_swarm.stack.database.container_access import Container, Output, Unreadable, read_errors
 from pytest_swarm.stack.database.logins import POSTGRES
+from pytest_swarm.stack.database.schemas import Schemas
 from pytest_swarm.stack.database.servers import DatabaseServer
 
 # SQLite's writer locks one byte of the file, or of the index of its write-ahead log. F_GETLK takes no lock itself,
@@ -59,6 +57,32 @@ class DatabaseProbe(Protocol):
         """Return the waits for a migration that began `elapsed` seconds ago."""
 
 
+def read_values(schemas: Schemas) -> tuple[dict[str, Counts], dict[str, str]]:
+    """Return a reading of each service that `read_before` has found, for `lost_values`, and why others lack one."""
+    probes, problems = probes_of(schemas, {name: {} for name in schemas.before})
+    readings, unread = schemas.read_each({name: probe.counts for name, probe in probes.items()})
+    return readings, problems | unread
+
+
+def probes_of(schemas: Schemas, latest: Mapping[str, Counts]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
+    """Return a probe for each service in `latest`, whose reading it may reuse, and why others have none."""
+    try:
+        containers = schemas.containers() if latest else {}
+    except read_errors() as error:
+        return {}, dict.fromkeys(latest, one_line(error))
+
+    def probe(name: str) -> DatabaseProbe:
+        if name not in schemas.servers():
+            return SqliteProbe(containers[name], schemas.before[name])
+        server = dataclasses.replace(schemas.servers()[name].server, container=containers[name])
+        if schemas.is_schemaless(name):
+            return MongoProbe(server)
+        return ServerProbe(server, schemas.before[name], set(schemas.confidential), latest[name])
+
+    probes = {name: probe(name) for name in sorted(latest) if name in containers}
+    return probes, {name: "it was not running" for name in latest if name not in probes}
+
+
 class ServerProbe:
     """Reads a PostgreSQL or MySQL server, and masks the secrets in its statements and errors."""
 
@@ -77,13 +101,11 @@ class ServerProbe:
 
     def counts(self) -> Counts:
         if self._server.dialect != POSTGRES:
-            return self._with_windows(self._mysql_counts())
+            return self._with_samples(self._mysql_counts())
         counts: dict[TableName, Count] = {}
         for database in self._databases:
             rows = self._rows([row_counts.POSTGRES_TIMEOUT, row_counts.POSTGRES_COUNTS], database)
-            own = row_counts.counts_of(rows)
-            kept = {name: self._earlier[name] for name in own if _is_unchanged(self._earlier.get(name), own[name])}
-            counts |= own | kept | self._with_windows({name: own[name] for name in own if name not in kept}, database)
+            counts |= self._with_samples(row_counts.counts_of(rows), database)
         return counts
 
     def innodb_ids(self) -> Mapping[str, int]:
@@ -98,26 +120,29 @@ class ServerProbe:
         counts = catalog.checked(rows, list[tuple[int]])
         return {name: tables[name]._replace(rows=count) for name, (count,) in zip(tables, counts, strict=True)}
 
-    def _with_windows(self, counts: Counts, database: str = "") -> dict[TableName, Count]:
-        """Add the windows of the tables with a primary key. If a query fails, all keep only their counts."""
+    def _with_samples(self, counts: Counts, database: str = "") -> dict[TableName, Count]:
+        """Add the samples of the tables. If a query fails, those that have changed keep only their counts."""
         dialect = self._server.dialect
-        keyed = {
-            name: KeyedTable(count.sql_name, count.key, count.columns, count.rows)
-            for name, count in counts.items()
-            if count.key and count.rows
-        }
-        tables = list(keyed.values())
-        prefix = [] if dialect == POSTGRES else [row_counts.MYSQL_LOCK_TIMEOUT]
-        try:
-            commands = key_windows.window_queries(dialect, tables, _SALT)
-            rows = [row for queries in commands for row in self._rows([*prefix, *queries], database)]
-        except Unreadable:
-            return dict(counts)
-        windows = dict(zip(keyed, key_windows.windows_of(tables, rows), strict=True))
-        return {
-            name: count._replace(windows=windows.get(name, ({},))) if count.key and count.rows is not None else count
-            for name, count in counts.items()
-        }
+        known = {name: count.with_rows([], None) for name, count in counts.items() if count.rows == 0}
+        known |= {name: self._earlier[name] for name in counts if _is_unchanged(self._earlier.get(name), counts[name])}
+        names = [name for name, count in counts.items() if count.rows and count.columns and name not in known]
+        tables = [counts[name] for name in names]
+        size = fingerprints.sample_size([(count.rows or 0, len(count.columns)) for count in counts.values()])
+        limits = catalog.POSTGRES_LONG_QUERY if dialect == POSTGRES else row_counts.MYSQL_LOCK_TIMEOUT
+        with contextlib.suppress(Unreadable):
+            commands = sample_queries.sample_queries(dialect, tables, size)
+            rows = [row for each in commands for row in self._server.rows([limits, *each], database, self._run_hashed)]
+            known |= zip(names, sample_queries.with_samples(tables, rows, size), strict=True)
+        return {**counts, **known}
+
+    def _run_hashed(self, command: Sequence[str], environment: Mapping[str, str]) -> Output:
+        """Run the client, and hash the values on its node. A plain engine has none, so this process does it."""
+        container = self._server.container
+        if container.node is None:
+            output = container.run(command, environment)
+            return output._replace(text=fingerprints.without_values(output.text, _SALT))
+        plan = {"command": container.exec_command(command, environment), "environment": environment, "salt": _SALT}
+        return container.run_on_node([fingerprints.__name__], plan)
 
     def queries(self) -> list[locks.ServerSession]:
         running = locks.running_queries(self._sessions())
@@ -159,26 +184,13 @@ class SqliteProbe:
         self._locked: set[str] = set()
 
     def counts(self) -> Counts:
-        if node := self._container.node:
-            files = self._read_on(node)
-        else:
-            files = {path: sqlite_files.read_copy(self._container, path, sqlite_counts) for path in self._paths}
-        return {
-            (catalog.name_of(path), catalog.name_of(table)): count
-            for path, counts in files.items()
-            for table, count in counts.items()
-        }
-
-    def _read_on(self, node: Container) -> dict[str, dict[str, Count]]:
-        """Only hashes leave the node."""
+        if self._container.node is None:
+            read = functools.partial(sqlite_rows.rows_in, salt=_SALT)
+            return _counts_of({path: sqlite_files.read_copy(self._container, path, read) for path in self._paths})
         root = f"/proc/{self._container.details['State']['Pid']}/root"
         plan = {"root": root, "paths": list(self._paths), "salt": _SALT}
-        arguments, variables = invocation([sqlite_copy.__name__, keyed_tables.__name__, sqlite_rows.__name__])
-        output = node.run(["python3", *arguments], variables | {"PLAN": json.dumps(plan)})
-        if output.status:
-            raise Unreadable(failure_line(output.errors.encode()))
-        files = msgspec.json.decode(output.text, type=dict[str, list[SqliteTable]])
-        return {path: _counts_of(tables) for path, tables in files.items()}
+        modules = [sqlite_copy.__name__, fingerprints.__name__, sqlite_rows.__name__]
+        return _counts_of(self._container.run_on_node(modules, plan).parsed(dict[str, list[SampledTable]]))
 
     def innodb_ids(self) -> Mapping[str, int]:
         return {}
@@ -197,22 +209,44 @@ class SqliteProbe:
         raise Unreadable("its image has neither perl nor python to look at SQLite's locks")
 
 
+class MongoProbe:
+    """Reads collections as tables. It does not read locks: starting the driver each second would disturb the load."""
+
+    def __init__(self, server: DatabaseServer) -> None:
+        self._server = server
+
+    def counts(self) -> Counts:
+        modules = [mongo_client.__name__, fingerprints.__name__, mongo_rows.__name__]
+        output = self._server.container.run_on_node(modules, self._server.mongo_plan() | {"salt": _SALT})
+        counts = _counts_of(output.parsed(dict[str, list[SampledTable]]))
+        return {name: count._replace(has_schema=False) for name, count in counts.items()}
+
+    def innodb_ids(self) -> Mapping[str, int]:
+        return {}
+
+    def queries(self) -> list[locks.ServerSession]:
+        return []
+
+    def waits(self, elapsed: float) -> list[locks.BlockedQuery]:
+        return []
+
+
 def _is_unchanged(earlier: Count | None, count: Count) -> bool:
-    """Whether the earlier windows still hold. Reading them takes most of the time."""
-    return bool(earlier and earlier.windows and count.writes and earlier._replace(windows=None) == count)
+    """Whether the earlier sample still holds. Reading it takes most of the time."""
+    bare = earlier._replace(sample=None, newest=None, is_whole=False) if earlier and earlier.sample else None
+    return bool(count.writes) and bare == count
 
 
 def sqlite_counts(connection: sqlite3.Connection) -> dict[str, Count]:
     """Return each table of a file by its name. Raises sqlite3.Error."""
-    return _counts_of(sqlite_rows.rows_in(connection, _SALT))
+    return {table: count for (_, table), count in _counts_of({"": sqlite_rows.rows_in(connection, _SALT)}).items()}
 
 
-def _counts_of(tables: Iterable[SqliteTable]) -> dict[str, Count]:
+def _counts_of(databases: Mapping[str, Iterable[SampledTable]]) -> dict[TableName, Count]:
     counts = {}
-    for name, columns, key, rows, hashes, key_type in tables:
-        windows = None
-        if rows is not None and hashes is not None:
-            keyed = KeyedTable(name, key, columns, rows)
-            (windows,) = key_windows.windows_of([keyed], [(0, *row) for row in hashes])
-        counts[name] = Count(columns, rows, key=key, windows=windows, key_type=key_type)
+    for database, tables in databases.items():
+        for table in tables:
+            count = Count(table.columns, table.rows, key=table.key, key_type=table.key_type)
+            name = catalog.name_of(database), catalog.name_of(table.name)
+            counts[name] = count if table.sample is None else count.with_rows(table.sample, table.newest)
     return counts

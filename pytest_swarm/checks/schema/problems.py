@@ -7,10 +7,14 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaAudit, SchemaChange
 from pytest_swarm.analysis.budget import ROWS_KEY
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.traits import Trait
-from pytest_swarm.checks.schema.migration_problems import MigrationProblem, claims_of_migration, harms_of_migration
+from pytest_swarm.checks.schema.migration_problems import (
+    MigrationProblem,
+    claims_of_migration,
+    harms_of_migration,
+    is_on_empty_volume,
+)
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
 from pytest_swarm.verdict.counts import BudgetCount, measured
@@ -105,7 +109,10 @@ class SchemaExplainer(Explainer):
                 draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
 
     def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
-        if run.audits.schema and run.audits.schema.has_untested_change:
+        schema = run.audits.schema or SchemaAudit()
+        # A migration may have damaged any store.
+        is_unread = bool(schema.unread_stores or schema.not_compared)
+        if schema.has_untested_change or (is_unread and run.audits.release and run.audits.release.migrations):
             yield Step.ROLLOUT, Support.INCOMPLETE
 
     def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
@@ -113,7 +120,7 @@ class SchemaExplainer(Explainer):
         changes = (f"{each.service}: {each.with_use()}" for each in schema.changes)
         yield from list_section("Schema changes that can break old", changes)
         vanished = (f"{each.service}, during the {each.step}: {each}" for each in schema.vanished_rows)
-        yield from list_section("Tables that lost rows", vanished)
+        yield from list_section("Tables that lost rows or values", vanished)
         rewritten = (f"{each.service}: {each.table}" for each in schema.rewritten_tables)
         yield from list_section("Tables that the migration rewrote", rewritten)
         blocked = (ListItem(str(each), each.lock.statement) for each in schema.blocked)
@@ -140,10 +147,8 @@ class SchemaExplainer(Explainer):
 
 
 def _changes_of(run: Measured) -> list[SchemaChange]:
-    """Return the risky schema changes. A database that started on an empty volume has not dropped its tables."""
-    emptied = [found.full_name for found in run.inferred if found.cause is Cause.EMPTY_VOLUME]
-    changes = run.audits.schema_changes()
-    return [change for change in changes if not any(name.endswith(f"_{change.service}") for name in emptied)]
+    """Return the risky schema changes."""
+    return [change for change in run.audits.schema_changes() if not is_on_empty_volume(run, change.service)]
 
 
 def unexplained_changes(run: ExplainedRun) -> list[SchemaChange]:

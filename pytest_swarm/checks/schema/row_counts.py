@@ -7,8 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import RewrittenTable
-from pytest_swarm.checks.schema.key_windows import Window
-from pytest_swarm.checks.schema.keyed_tables import quoted
+from pytest_swarm.checks.schema.fingerprints import Row, quoted
 from pytest_swarm.stack.database.catalog import checked, name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited
@@ -63,6 +62,10 @@ INNODB_IDS = tuple(
 )
 
 
+Rows = Mapping[str, Row]
+"""Rows by the fingerprint of their key, or by their position if they have none."""
+
+
 class Storage(NamedTuple):
     """Where PostgreSQL keeps the rows of a table, or of one of its partitions."""
 
@@ -83,14 +86,40 @@ class Count(NamedTuple):
     key: tuple[str, ...] = ()
     """The columns of the primary key."""
     sql_name: str = ""
-    windows: tuple[Window, ...] | None = None
-    """The rows at the first end of the key, and in a large table those at the last; None if they are unknown."""
+    sample: Rows | None = None
+    """The rows whose keys have the lowest hashes, in that order; None if they are unknown."""
+    newest: Rows | None = None
+    """The rows with the last keys, or all."""
+    is_whole: bool = False
+    """Whether the sample has every row."""
     types: tuple[str, ...] = ()
     """The type of each column, only in MySQL and MariaDB."""
     key_type: str = ""
     """The types and collations of the key's columns, in a form that serves only for comparisons."""
     writes: int | None = None
     """The sum of the rows' transaction IDs, which each write changes. Only PostgreSQL has it."""
+    has_schema: bool = True
+    """False for a collection, whose columns are only the fields that its sampled documents have."""
+
+    @property
+    def values(self) -> tuple[str, ...]:
+        """The columns that hold data. A key of one column only numbers the rows, unless they have nothing else."""
+        return tuple(column for column in self.columns if (column,) != self.key) or self.columns
+
+    @property
+    def coverage(self) -> float:
+        """The share of the rows that the sample has."""
+        return len(self.sample or ()) / max(self.rows or 0, 1)
+
+    def with_rows(self, sample: Sequence[Row], newest: Sequence[Row] | None) -> Count:
+        """Add the rows that were read. `newest` is None if the sample has all."""
+
+        def by_key(rows: Sequence[Row]) -> Rows:
+            keys = (" ".join(row.get(column, "") for column in self.key) for row in rows)
+            return dict(zip(keys if self.key else map(str, range(len(rows))), rows, strict=True))
+
+        rows = by_key(sample)
+        return self._replace(sample=rows, newest=rows if newest is None else by_key(newest), is_whole=newest is None)
 
 
 class _Row(NamedTuple):

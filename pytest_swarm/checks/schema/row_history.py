@@ -1,6 +1,6 @@
-"""Follows rows by their keys through a release, and finds those that a step deleted, replaced or left behind. Pure.
+"""Finds the data that a step of a release has destroyed, rewritten or left behind. Pure.
 
-A *reading* has the windows of every table at one time. The time between two readings is either a step of the release,
+A *reading* has the sample of every table at one time. The time between two readings is either a step of the release,
 or *steady*: then only the load and the application's own jobs change the tables, which shows what is usual.
 """
 
@@ -8,21 +8,22 @@ from __future__ import annotations
 
 import itertools
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import RewrittenValues, StrandedRows, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.schema.key_windows import Window
-from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
-from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
+from pytest_swarm.checks.schema.fingerprints import Row
+from pytest_swarm.checks.schema.lost_values import Loss, lost_values
+from pytest_swarm.checks.schema.row_counts import Count, Counts, Rows, TableName
+from pytest_swarm.checks.schema.row_matches import are_comparable
+from pytest_swarm.stack.database.catalog import name_of
 
 _FEW_ROWS = 10
 """A table of schema versions, or of running workers, exchanges fewer rows than this in every release."""
+_FEW_VALUES = 3
 _USUAL_FACTOR = 3
 """A step lasts longer than the steady times, so it may lose this many times the usual rows."""
-_REPLACED_SHARE = 0.75
-"""If a smaller share of the rows, or of their columns, has changed, the rows were only edited."""
 
 
 class Reading(NamedTuple):
@@ -31,64 +32,83 @@ class Reading(NamedTuple):
     """The step that has ended since the previous reading, if any."""
 
 
-class _Loss(NamedTuple):
-    """The rows that one table has lost between two readings."""
-
-    name: TableName
-    step: State | None
-    """The latest step so far."""
-    is_steady: bool
-    had: int
-    has: int
-    gone: int
-    settled: int
-    """How many of those were in the reading before too."""
-
-
 def vanished_rows(service: str, readings: Sequence[Reading]) -> Iterator[VanishedRows]:
-    """Yield the tables from which a step has taken more rows than the steady times explain."""
-    usual = Counter[TableName]()
-    suspects = []
-    for loss in _losses(readings):
-        # The new version may empty a table just after the update has ended.
-        is_late_wipe = not usual[loss.name] and loss.settled >= max(_FEW_ROWS, loss.had / 2)
-        if loss.step is not None and (not loss.is_steady or is_late_wipe):
-            suspects.append((loss, loss.step))
-        else:
-            usual[loss.name] += loss.gone
-    reported = set()
-    for loss, step in suspects:
-        is_routine = usual[loss.name] > 0 or loss.has >= loss.had
-        least = max(_FEW_ROWS, _USUAL_FACTOR * usual[loss.name]) if is_routine else 1
-        if loss.settled >= least and (loss.name, step) not in reported:
-            reported.add((loss.name, step))
-            database, table = loss.name
-            yield VanishedRows(
-                service=service,
-                database=database,
-                table=table,
-                before=loss.had,
-                after=loss.has,
-                step=step,
-                gone=loss.settled,
-            )
-
-
-def _losses(readings: Sequence[Reading]) -> Iterator[_Loss]:
+    """Yield the tables and columns from which a step has taken more than the steady times explain."""
+    usual = Counter[tuple[TableName, str]]()
+    suspects: list[tuple[Loss, State]] = []
     step = None
     original: Counts = {}
     for number, (before, after) in enumerate(itertools.pairwise(readings)):
-        earlier = readings[max(number - 1, 0)].counts
         # One step may copy rows, and a later one delete them.
         original = before.counts if step is None else original
         step = after.step or step
-        # A dropped table is left to the comparison of the schemas.
-        for name in sorted(before.counts.keys() & after.counts.keys()):
-            if gone := _count_gone(name, original, before.counts, after.counts, settled=None):
-                settled = _count_gone(name, original, before.counts, after.counts, settled=earlier.get(name))
-                had = before.counts[name].rows or 0
-                has = after.counts[name].rows or 0
-                yield _Loss(name, step, after.step is None, had, has, gone, settled)
+        losses = list(lost_values(before.counts, after.counts, original))
+        earlier = readings[max(number - 1, 0)].counts
+        settled = {loss.name: _settled(before.counts[loss.name], earlier.get(loss.name)) for loss in losses}
+        counted = {(each.name, each.column): each.gone for each in lost_values(settled, after.counts, original)}
+        changed = Counter() if after.step else _changed_values(before.counts, after.counts)
+        for loss in losses:
+            subject = loss.name, loss.column
+            gone = counted.get(subject, 0)
+            # The new version may empty a table just after the update has ended.
+            is_late_wipe = not usual[subject] and gone >= max(_FEW_ROWS, loss.had / 2)
+            if step is not None and (after.step or is_late_wipe):
+                suspects.append((loss._replace(gone=gone), step))
+                del changed[subject]
+            else:
+                changed[subject] = max(changed[subject], loss.gone)
+        usual += changed
+    reported: dict[tuple[TableName, str, State], VanishedRows] = {}
+    for loss, step in suspects:
+        if _is_unusual(loss, step, usual[loss.name, loss.column]) and not _undoes_the_release(loss, step, original):
+            reported.setdefault((loss.name, loss.column, step), as_audit(service, loss, step))
+    yield from reported.values()
+
+
+def as_audit(service: str, loss: Loss, step: State) -> VanishedRows:
+    return VanishedRows(
+        service=service,
+        database=loss.name[0],
+        table=loss.name[1],
+        before=loss.had,
+        after=loss.has,
+        step=step,
+        gone=loss.gone,
+        column=name_of(loss.column),
+        is_dropped=loss.is_dropped,
+    )
+
+
+def _settled(table: Count, earlier: Count | None) -> Count:
+    """Return the rows that the reading before had too. One that has only just appeared may be a job."""
+    if earlier is None:
+        return table
+    rows = min(table.rows or 0, earlier.rows or 0)
+    if not are_comparable(earlier, table):
+        return table._replace(rows=rows)
+    known = earlier.sample or {}
+    return table._replace(rows=rows, sample={key: row for key, row in (table.sample or {}).items() if key in known})
+
+
+def _is_unusual(loss: Loss, step: State, usual: int) -> bool:
+    if not loss.column:
+        is_routine = usual > 0 or loss.has >= loss.had
+    elif loss.is_dropped and (step is State.MIGRATION or not loss.has):
+        is_routine = usual > 0
+    elif step is State.MIGRATION:  # meanwhile, a few jobs may end, and clear their claims
+        is_routine = usual > 0 or loss.gone < max(_FEW_VALUES, loss.had / 2)
+    elif usual:
+        return False  # an update takes so long that the load may edit every row
+    else:
+        is_routine = True
+    return loss.gone >= (max(_FEW_ROWS, _USUAL_FACTOR * usual) if is_routine else 1)
+
+
+def _undoes_the_release(loss: Loss, step: State, original: Counts) -> bool:
+    """Whether a rollback has dropped a table or a column that the release had added."""
+    table = original.get(loss.name)
+    is_added = table is None or (bool(loss.column) and loss.column not in table.columns)
+    return step is State.ROLLBACK and is_added and (loss.is_dropped or bool(loss.column))
 
 
 def rewritten_values(service: str, readings: Sequence[Reading]) -> Iterator[RewrittenValues]:
@@ -108,12 +128,12 @@ def rewritten_values(service: str, readings: Sequence[Reading]) -> Iterator[Rewr
 def _changed_values(before: Counts, after: Counts) -> Counter[tuple[TableName, str]]:
     changed = Counter[tuple[TableName, str]]()
     for name in before.keys() & after.keys():
-        if before[name] != after[name] and _are_comparable(before[name], after[name]):
-            old, new = _rows_of(before[name]), _rows_of(after[name])
-            for key in old.keys() & new.keys():
-                changed.update(
-                    (name, column) for column, value in old[key].items() if new[key].get(column, value) != value
-                )
+        if before[name] != after[name] and are_comparable(before[name], after[name]):
+            old, new = before[name].sample or {}, after[name].sample or {}
+            had, has = set(before[name].columns), set(after[name].columns)
+            columns = had & has if before[name].has_schema else had | has
+            for key in (key for key in old.keys() & new.keys() if old[key] != new[key]):
+                changed.update((name, column) for column in columns if old[key].get(column) != new[key].get(column))
     return changed
 
 
@@ -135,119 +155,28 @@ def stranded_rows(service: str, readings: Sequence[Reading]) -> Iterator[Strande
     for name in sorted(original.keys() & migrated.keys() & updated.keys() & last.keys()):
         if not (successors and (written := _added(name, migrated, updated))):
             continue
-        is_abandoned = _rows_of(updated[name]) == _rows_of(last[name])
+        table = migrated[name]
+        is_abandoned = updated[name].newest == last[name].newest
         # The migration has copied its rows there.
-        copies = [other for other in successors if _copies(_rows_of(migrated[name]), [migrated.get(other)])]
-        if not (is_abandoned and copies and _are_comparable(migrated[name], updated[name])):
+        copies = [other for other in successors if _copied(table, table.newest or {}, migrated.get(other))]
+        if not (is_abandoned and copies and are_comparable(table, updated[name])):
             continue
-        # Later rows may push these out of the copy's window.
+        # Later rows may push these out of the copy's newest.
         later = [reading.counts.get(copies[0]) for reading in (readings[update], *on_new)]
-        if left := written.keys() - _copies(written, later).keys():
-            database, table = name
-            yield StrandedRows(service=service, database=database, table=table, rows=len(left), successor=copies[0][1])
+        if left := written.keys() - {key for copy in later for key in _copied(table, written, copy)}:
+            yield StrandedRows(service=service, database=name[0], table=name[1], rows=len(left), successor=copies[0][1])
 
 
-def _count_gone(name: TableName, original: Counts, before: Counts, after: Counts, settled: Count | None) -> int:
-    """Count the rows that have left their table, and that no other has gained since `original`.
-
-    Only those that `settled` had already count.
-    """
-    old = before[name]
-    new = after[name]
-    if old.rows is None or new.rows is None or old == new:
-        return 0
-    had = min(old.rows, settled.rows or 0) if settled else old.rows
-    rows = _rows_of(old)
-    keys = _missing(old, new) | _replaced(rows, _rows_of(new)) if _are_comparable(old, new) else set()
-    if not keys and had <= new.rows:  # only a table that has lost rows is compared with the others
-        return 0
-    archives = [other for other in after if other != name and set(after[other].columns) >= set(old.columns)]
-    by_count = max(had - new.rows - _growth(archives, before, after), 0)
-    if not _are_comparable(old, new):
-        return by_count
-    gone = {key: rows[key] for key in keys}
-    if settled is not None and _are_comparable(settled, old):
-        # A row that has only just appeared may be a job.
-        earlier = _rows_of(settled)
-        gone = {key: values for key, values in gone.items() if key in earlier}
-    # Unrelated tables share ids and timestamps, so a similar row proves a move only if it is new.
-    moved = _copies(gone, _others(name, after)) - _copies(gone, _others(name, original))
-    unseen = [other for other in archives if not _is_whole(after[other])]
-    by_key = max(len(gone.keys() - moved.keys()) - _growth(unseen, before, after), 0)
-    return by_key if _is_whole(old) or moved else max(by_key, by_count)
+def _added(name: TableName, before: Counts, after: Counts) -> Rows:
+    known = before[name].newest if name in before else None
+    return {key: row for key, row in (after[name].newest or {}).items() if key not in (known or {})}
 
 
-def _are_comparable(old: Count, new: Count) -> bool:
-    """Whether both have windows on the same key. Another type or collation changes a key's order, or its hash."""
-    return old.windows is not None and new.windows is not None and (old.key, old.key_type) == (new.key, new.key_type)
+def _copied(table: Count, rows: Rows, other: Count | None) -> list[str]:
+    """Return the keys of the rows that the other table has under the same key, with most of their values."""
+    copies = (other.newest if other else None) or {}
+    return [key for key in rows.keys() & copies.keys() if _is_copy(table, rows[key], copies[key])]
 
 
-def _others(name: TableName, counts: Counts) -> list[Count]:
-    return [count for other, count in counts.items() if other != name]
-
-
-def _growth(names: Sequence[TableName], before: Counts, after: Counts) -> int:
-    earlier = {name: before[name].rows or 0 for name in names if name in before}
-    return sum(max((after[name].rows or 0) - earlier.get(name, 0), 0) for name in names)
-
-
-def _is_whole(count: Count) -> bool:
-    """Whether the windows have every row of the table."""
-    return count.windows is not None and len(_rows_of(count)) < WINDOW_ROWS * len(count.windows)
-
-
-def _rows_of(count: Count | None) -> Window:
-    windows = count.windows if count else None
-    return {key: values for window in windows or () for key, values in window.items()}
-
-
-def _added(name: TableName, before: Counts, after: Counts) -> Window:
-    known = _rows_of(before.get(name))
-    return {key: values for key, values in _rows_of(after.get(name)).items() if key not in known}
-
-
-def _missing(old: Count, new: Count) -> set[str]:
-    """Return the keys that the table has certainly lost. New rows may have pushed others out of a window."""
-    assert old.windows is not None
-    assert new.windows is not None
-    present = _rows_of(new)
-    missing: set[str] = set()
-    for end, window in enumerate(old.windows):
-        keys = list(window)
-        if not _is_whole(new):
-            same_end = new.windows[min(end, len(new.windows) - 1)]
-            keys = keys[: _depth_seen(keys, same_end, old, new)]
-        missing.update(key for key in keys if key not in present)
-    return missing
-
-
-def _depth_seen(keys: Sequence[str], window: Collection[str], old: Count, new: Count) -> int:
-    """Return how many of an earlier window's keys lie within the range of this window."""
-    if depths := [depth for depth, key in enumerate(keys) if key in window]:
-        return depths[-1]
-    return len(keys) if (new.rows or 0) - (old.rows or 0) < WINDOW_ROWS else 0
-
-
-def _replaced(old: Window, new: Window) -> set[str]:
-    """Return the keys that now belong to other rows, as after a table was emptied and its counter reset."""
-    kept = old.keys() & new.keys()
-    replaced = {key for key in kept if _is_another_row(old[key], new[key])}
-    return replaced if len(replaced) >= _REPLACED_SHARE * len(kept) else set()
-
-
-def _copies(rows: Window, tables: Sequence[Count | None]) -> Counter[str]:
-    """Count for each row's key how many of the tables have it, with most of its values."""
-    copies = Counter[str]()
-    for other in map(_rows_of, tables) if rows else ():
-        copies.update(key for key in rows.keys() & other.keys() if _is_copy(rows[key], other[key]))
-    return copies
-
-
-def _is_copy(row: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    return sum(other.get(column) == value for column, value in row.items()) > len(row) / 2
-
-
-def _is_another_row(row: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    """Whether nearly all columns differ. A backfill may change a row's only column, so that takes two."""
-    common = row.keys() & other.keys()
-    return sum(row[column] != other[column] for column in common) >= max(_REPLACED_SHARE * len(common), 2)
+def _is_copy(table: Count, row: Row, other: Row) -> bool:
+    return sum(other.get(column) == row.get(column) for column in table.values) > len(table.values) / 2

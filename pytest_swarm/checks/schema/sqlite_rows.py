@@ -9,10 +9,18 @@ import os
 import shutil
 import sqlite3
 import sys
+import zlib
 from pathlib import Path
-from typing import NamedTuple
 
-from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS, KeyedTable, hashes_of, quoted
+from pytest_swarm.checks.schema.fingerprints import (
+    FEWEST_ROWS,
+    VALUE_LENGTH,
+    Row,
+    SampledTable,
+    quoted,
+    row_of,
+    sample_size,
+)
 from pytest_swarm.stack.database.sqlite_copy import read_copy
 
 _SHADOW_SUFFIXES = ("_data", "_idx", "_docsize", "_segments", "_segdir", "_stat", "_node", "_parent")
@@ -25,52 +33,48 @@ SELECT coll FROM pragma_index_list(:table) i, pragma_index_xinfo(i.name) WHERE o
 """
 
 
-class SqliteTable(NamedTuple):
-    name: str
-    columns: tuple[str, ...]
-    key: tuple[str, ...]
-    rows: int | None = None
-    hashes: list[tuple[int, str]] | None = None
-    """The end of the key and the hashes of each row in the table's windows; None if they are unknown."""
-    key_type: str = ""
-
-
-def rows_in(connection: sqlite3.Connection, salt: str) -> list[SqliteTable]:
+def rows_in(connection: sqlite3.Connection, salt: str) -> list[SampledTable]:
     """Raises sqlite3.Error."""
+    connection.create_function("crc32", 1, zlib.crc32)
     is_virtual = dict(connection.execute(_TABLES))
     # The storage of a search index shrinks whenever it is merged or rebuilt.
     internal = {name + suffix for name in is_virtual if is_virtual[name] for suffix in ("", *_SHADOW_SUFFIXES)}
-    return [_read_table(connection, name, salt) for name in sorted(is_virtual.keys() - internal)]
+    tables = [_counted(connection, name) for name in sorted(is_virtual.keys() - internal)]
+    size = sample_size([(table.rows or 0, len(table.columns)) for table in tables])
+    return [_sampled(connection, table, size, salt) for table in tables]
 
 
-def _read_table(connection: sqlite3.Connection, name: str, salt: str) -> SqliteTable:
+def _counted(connection: sqlite3.Connection, name: str) -> SampledTable:
     positions = dict(connection.execute("SELECT name, pk FROM pragma_table_info(?)", [name]))
     columns = tuple(positions)
     key = tuple(sorted((column for column in columns if positions[column]), key=positions.__getitem__))
     key_type = " ".join(part.upper() for (part,) in connection.execute(_KEY_TYPE, {"table": name}))
     rows = None
-    hashes = None
     with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
-        query = f"SELECT count(*) FROM {quoted(name)} NOT INDEXED"
-        (rows,) = connection.execute(query).fetchone()
-        if key:
-            hashes = _hashes(connection, KeyedTable(quoted(name), key, columns, rows), salt)
-    return SqliteTable(name, columns, key, rows, hashes, key_type)
+        (rows,) = connection.execute(f"SELECT count(*) FROM {quoted(name)} NOT INDEXED").fetchone()
+    return SampledTable(name, columns, key, rows, key_type=key_type)
 
 
-def _hashes(connection: sqlite3.Connection, table: KeyedTable, salt: str) -> list[tuple[int, str]]:
+def _sampled(connection: sqlite3.Connection, table: SampledTable, size: int, salt: str) -> SampledTable:
     # As blobs, because a text may not be valid UTF-8.
-    columns = ", ".join(f"CAST({quoted(column)} AS BLOB)" for column in (*table.key, *table.values))
-    size = len(table.key)
-    hashes = []
-    for end, direction in enumerate(table.directions):
-        order = ", ".join(f"{quoted(column)} {direction}" for column in table.key)
-        for row in connection.execute(f"SELECT {columns} FROM {table.name} ORDER BY {order} LIMIT {WINDOW_ROWS}"):
-            hashes.append((end, hashes_of(row[:size], row[size:], salt)))
-    return hashes
+    blobs = {column: f"coalesce(CAST({quoted(column)} AS BLOB), x'')" for column in table.columns}
+    values = ", ".join(f"coalesce(substr({blob}, 1, {VALUE_LENGTH}), x'')" for blob in blobs.values())
+
+    def read(order: str, limit: int) -> list[Row]:
+        rows = connection.execute(f"SELECT {values} FROM {quoted(table.name)} ORDER BY {order} LIMIT {limit}")
+        return [row_of(zip(table.columns, row, strict=True), salt) for row in rows]
+
+    key = [blobs[column] for column in table.key or table.columns[:1]]
+    try:
+        sample = read(", ".join([f"crc32(CAST({' || '.join(key)} AS BLOB))", *key]), size)
+        last = ", ".join(f"{quoted(column)} DESC" for column in table.key)
+        newest = None if len(sample) < size else read(last, FEWEST_ROWS) if last else []
+    except sqlite3.OperationalError:
+        return table
+    return table._replace(sample=sample, newest=newest)
 
 
-def _read_file(root: str, path: str, salt: str) -> list[SqliteTable]:
+def _read_file(root: str, path: str, salt: str) -> list[SampledTable]:
     def copy(name: str, target: Path) -> bool:
         with contextlib.suppress(FileNotFoundError):
             shutil.copyfile(root + name, target)

@@ -8,7 +8,7 @@ import functools
 import math
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from msgspec import structs
 
@@ -23,12 +23,10 @@ from pytest_swarm.analysis.audits.release.schema import (
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch, first_and_more
-from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
+from pytest_swarm.checks.schema.probes import DatabaseProbe, probes_of
 from pytest_swarm.checks.schema.row_counts import Counts
 from pytest_swarm.checks.schema.row_history import Reading, rewritten_values, stranded_rows, vanished_rows
 from pytest_swarm.checks.schema.table_use import UseCounter
-from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.stack.database.container_access import read_errors
 from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, gather
 from pytest_swarm.stack.database.snapshot import Snapshot
 
@@ -130,7 +128,7 @@ class DatabaseWatch:
 
     def compare(self) -> SchemaAudit | None:
         """Read the schemas again, and return what has changed since `read_before`; None without a database."""
-        if not self._schemas.before and not self._schemas.unread():
+        if not (self._schemas.before or self._schemas.unread() or self._schemas.other_stores):
             return None
         after, problems = self._schemas.read_again(self._schemas.before)
         changes: list[SchemaChange] = []
@@ -141,29 +139,29 @@ class DatabaseWatch:
             gather({key: counter.settle for key, counter in period.counters.items()}, QUICK_SECONDS)
             changes = [structs.replace(change, use=self._use_of(change, period)) for change in changes]
             uses = [(table, each.use_of(table)) for each in period.counters.values() for table in sorted(each.tables)]
-        if self._vanished():
+        if vanished := self._vanished():
             self.read_rows()  # a table that goes on losing rows does so without the release
+            vanished = self._vanished()
         gaps = {name: list(watch.gaps) for name, watch in self._watches.items() if watch.gaps}
         for name, why in self._unwatched.items():
             gaps.setdefault(name, []).append(f"its rows were not counted: {why}")
         for name, readings in self._readings.items():
             counts = [(table, count) for reading in readings for (_, table), count in reading.counts.items()]
-            if tables := {table for table, count in counts if count.key and count.rows and count.windows is None}:
-                gap = f"the rows of {first_and_more(tables)} were only counted, because their keys were unreadable"
+            if tables := {table for table, count in counts if count.rows and count.sample is None}:
+                gap = f"the rows of {first_and_more(tables)} were only counted, because their values were unreadable"
                 gaps.setdefault(name, []).append(gap)
         for name, step in self._unread_steps.items():
             if name not in self._unwatched:
                 gaps.setdefault(name, []).append(f"its rows could not be read after the {step}")
         return SchemaAudit(
             compared=tuple(sorted(after)),
-            changes=tuple(changes),
-            unchanged=tuple(
-                name for name, (_, schema) in sorted(after.items()) if schema == self._schemas.before[name]
-            ),
+            changes=tuple(change.given(vanished) for change in changes),
+            unchanged=tuple(name for name in sorted(after) if self._is_unchanged(name, after[name][1], changes)),
+            unread_stores=self._schemas.other_stores,
             not_compared=self._schemas.unread() | problems,
             unread_tables=tuple(table for table, use in uses if use.read is False),
             uninserted_tables=tuple(table for table, use in uses if use.lacks_inserts),
-            vanished_rows=self._vanished(),
+            vanished_rows=vanished,
             stranded_rows=tuple(
                 rows for name, readings in sorted(self._readings.items()) for rows in stranded_rows(name, readings)
             ),
@@ -171,10 +169,15 @@ class DatabaseWatch:
                 each for name, readings in sorted(self._readings.items()) for each in rewritten_values(name, readings)
             ),
             rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
-            locks=self._locks() if self._watches else None,
+            locks=None if all(map(self._schemas.is_schemaless, self._watches)) else self._locks(),
             not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
             reached_limits=tuple(f"the data of {name}: {why}" for name, why in self._schemas.reached_limits.items()),
         )
+
+    def _is_unchanged(self, service: str, schema: Snapshot, changes: Iterable[SchemaChange]) -> bool:
+        if self._schemas.is_schemaless(service):
+            return all(change.service != service for change in changes)
+        return schema == self._schemas.before[service]
 
     def _latest(self, service: str) -> Counts:
         return readings[-1].counts if (readings := self._readings.get(service)) else {}
@@ -193,19 +196,7 @@ class DatabaseWatch:
         return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))
 
     def _probes(self, services: Collection[str]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
-        try:
-            containers = self._schemas.containers() if services else {}
-        except read_errors() as error:
-            return {}, dict.fromkeys(services, one_line(error))
-
-        def probe(name: str) -> DatabaseProbe:
-            if name not in self._schemas.servers():
-                return SqliteProbe(containers[name], self._schemas.before[name])
-            server = dataclasses.replace(self._schemas.servers()[name].server, container=containers[name])
-            return ServerProbe(server, self._schemas.before[name], set(self._schemas.confidential), self._latest(name))
-
-        probes = {name: probe(name) for name in sorted(services) if name in containers}
-        return probes, {name: "it was not running" for name in services if name not in probes}
+        return probes_of(self._schemas, {name: self._latest(name) for name in services})
 
     def _probe_now(self, service: str) -> DatabaseProbe | None:
         probes, _ = self._probes([service])

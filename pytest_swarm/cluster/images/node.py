@@ -88,6 +88,7 @@ set -e
 python3 -m orchestrator.compiled
 """
 
+_PROBE_PACKAGES = ("pymongo",)  # the extra `mongodb`
 IMAGES_KEPT = 8  # several checkouts may share an engine, and each needs its latest images
 LOCK_SECONDS = 1200.0
 DATA = Path(__file__).parent / "node_image"
@@ -172,7 +173,7 @@ def layer_tags(
     base = _digest(architecture, _packages(), (DATA / "Dockerfile").read_bytes(), EXCLUDED_PATHS)
     if docker_version != DEFAULT_DOCKER:
         base = _digest(base, download_arguments(docker_version), _REPLACE_DOCKER)
-    dependencies = _digest(base, node_requirements(), LOAD_PACKAGES, LOCKED_VERSIONS.read_bytes())
+    dependencies = _digest(base, node_requirements(), _PROBE_PACKAGES, LOAD_PACKAGES, LOCKED_VERSIONS.read_bytes())
     node = _digest(dependencies, *((name, path.read_bytes()) for name, path in source))
     if programs:
         node = _digest(node, programs.digest)
@@ -240,7 +241,9 @@ def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_versio
         architecture = client.version()["Arch"]
         progress("downloading the node's Python dependencies and Locust")
         downloads = [
-            pool.submit(download, node_requirements(), architecture, draft / "root" / SITE_PACKAGES),
+            pool.submit(
+                download, [*node_requirements(), *_PROBE_PACKAGES], architecture, draft / "root" / SITE_PACKAGES
+            ),
             pool.submit(download, LOAD_PACKAGES, architecture, draft / "root" / LOCUST_MOUNT[1:]),
         ]
         _ensure_base_with(client, tags.base, docker_version, progress)

@@ -12,11 +12,15 @@ import select
 import tarfile
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from typing import IO, TYPE_CHECKING, Any, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, NamedTuple, TypeVar
 
+import msgspec
+
+from pytest_swarm.cluster.node_program import invocation
 from pytest_swarm.runtime.errors import LimitReached, SwarmError
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.frames import STDOUT, read_frames
+from pytest_swarm.runtime.one_line import failure_line
 
 if TYPE_CHECKING:
     import docker
@@ -28,6 +32,7 @@ _RUN_SECONDS = 60.0  # no less than a whole reading may take, so that its limit 
 _NOT_FOUND = 404
 _CONFLICT = 409
 _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
+_Value = TypeVar("_Value")
 
 
 class Unreadable(SwarmError):
@@ -53,6 +58,12 @@ class Output(NamedTuple):
     """None if the command was still running."""
     text: str
     errors: str
+
+    def parsed(self, shape: type[_Value]) -> _Value:
+        """Return the JSON that a program has printed. Raises Unreadable with its error, or ValueError."""
+        if self.status:
+            raise Unreadable(failure_line(self.errors.encode()))
+        return msgspec.json.decode(self.text, type=shape)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -95,6 +106,16 @@ class Container:
         run = self.api.exec_create(self.id, list(command), environment=environment)["Id"]
         with self._start(run) as response:
             return self._output(run, _frames(response.raw.read, seconds * self.limit_factor))
+
+    def run_on_node(self, modules: Sequence[str], plan: Mapping[str, object]) -> Output:
+        """Run modules of this package with its node's Python. The `main` of the last reads the variable `PLAN`."""
+        assert self.node is not None
+        arguments, variables = invocation(modules)
+        return self.node.run(["python3", *arguments], variables | {"PLAN": json.dumps(plan)})
+
+    def exec_command(self, command: Sequence[str], variables: Iterable[str]) -> list[str]:
+        """Return how its node runs a program in it, and passes on these of its own variables."""
+        return ["docker", "exec", "--interactive", *(f"--env={name}" for name in variables), self.id, *command]
 
     def stream(self, command: Sequence[str], environment: Mapping[str, str], seconds: float) -> Generator[bytes]:
         """Run a program, and yield its standard output for at most `seconds`."""

@@ -9,20 +9,24 @@ from urllib.parse import unquote
 
 POSTGRES = "postgres"
 MYSQL = "mysql"
+MONGODB = "mongodb"
 
 _MAX_LOGINS = 8
-_SCHEMES = {POSTGRES: r"postgres\w*|postgis|pgsql|psql", MYSQL: r"mysql\w*|mariadb"}
-_USER_VARIABLE = re.compile(r"(.*(?:POSTGRES|PG|MYSQL|MARIADB|DB|DATABASE|DATASOURCE).*?)USER(?:NAME)?", re.IGNORECASE)
+_SCHEMES = {POSTGRES: r"postgres\w*|postgis|pgsql|psql", MYSQL: r"mysql\w*|mariadb", MONGODB: "mongodb"}
+_USER_VARIABLE = re.compile(
+    r"(.*(?:POSTGRES|PG|MYSQL|MARIADB|MONGO|DB|DATABASE|DATASOURCE).*?)USER(?:NAME)?", re.IGNORECASE
+)
 _ROOT_PASSWORDS = {
     POSTGRES: ("POSTGRESQL_POSTGRES_PASSWORD", "POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD", "PGPASSWORD"),
     MYSQL: ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"),
+    MONGODB: ("MONGO_INITDB_ROOT_PASSWORD", "MONGODB_ROOT_PASSWORD"),
 }
 # PostgreSQL shows each client's user and database in the title of a process, and healthchecks name a user.
 _SESSION_TITLE = re.compile(r"postgres: (?:\S+: )?(\S+) (\S+) (?:\[local\]|\S+\(\d+\))")
 _USER_OPTION = re.compile(r"(?:\s-U ?|--username[= ])[\"']?(\w[\w.-]*)")
 _PORT_OPTION = re.compile(r"(?:\s-[pP] ?|\bport[= ])(\d{2,5})\b")
 _PORT_VARIABLE = re.compile(r".*(?:POSTGRES|PG|MYSQL|MARIADB|DB|DATABASE).*PORT(?:_NUMBER)?")
-_DEFAULT_PORTS = {POSTGRES: 5432, MYSQL: 3306}
+_DEFAULT_PORTS = {POSTGRES: 5432, MYSQL: 3306, MONGODB: 27017}
 
 Environment = Mapping[str, str]
 
@@ -40,12 +44,19 @@ def logins_for(dialect: str, own: Environment, others: Iterable[Environment], hi
     `own` is the environment of the database's container. `hints` has its process titles and its healthcheck.
     """
     password = next(filter(None, map(own.get, _ROOT_PASSWORDS[dialect])), "")
-    found = [DatabaseLogin("root" if dialect == MYSQL else own.get("POSTGRES_USER") or "postgres", password)]
+    administrator = {
+        POSTGRES: own.get("POSTGRES_USER") or "postgres",
+        MYSQL: "root",
+        MONGODB: own.get("MONGO_INITDB_ROOT_USERNAME", "root") if password else "",
+    }
+    found = [DatabaseLogin(administrator[dialect], password)]
     for environment in (own, *others):
         found += [*_in_urls(dialect, environment), *_in_variables(environment)]
     if dialect == POSTGRES:
         found += [DatabaseLogin(user, password, database) for user, database in _SESSION_TITLE.findall(hints)]
         found += [DatabaseLogin(user, password) for user in _USER_OPTION.findall(hints)]
+    if dialect == MONGODB:  # an account belongs to the database that it uses, or to `admin`
+        found = [each for login in found for each in (login, dataclasses.replace(login, database=""))]
     return list(dict.fromkeys(found))[:_MAX_LOGINS]
 
 

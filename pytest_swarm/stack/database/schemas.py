@@ -21,6 +21,8 @@ from pytest_swarm.runtime.errors import LimitReached
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import sqlite_catalog, sqlite_files
 from pytest_swarm.stack.database.container_access import Container, Unreadable, is_gone, read_errors
+from pytest_swarm.stack.database.logins import MONGODB
+from pytest_swarm.stack.database.other_stores import store_among
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.stack.database.snapshot import Snapshot
 
@@ -29,7 +31,7 @@ QUICK_SECONDS = 10.0
 _MAX_THREADS = 6  # docker-py keeps ten connections
 _NO_SERVER = "no server is running in it"
 _NOT_ENTERED = "no command is run in the containers of an existing swarm"
-_DATABASE_IMAGE = re.compile(r"(?:.*/)?(?:postgres(?:ql)?|postgis|pgvector|timescaledb|mysql|mariadb)(?:[:@].*)?")
+_DATABASE_IMAGE = re.compile(r"(?:.*/)?(?:postgres(?:ql)?|postgis|pgvector|timescaledb|mysql|mariadb|mongo)(?:[:@].*)?")
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
 
@@ -54,6 +56,8 @@ class Schemas:
         """What `read_before` has found, by service."""
         self._servers: dict[str, DatabaseServer] = {}
         self._problems: dict[str, str] = {}
+        self.other_stores: dict[str, str] = {}
+        """The kind of each store that cannot be read, by service."""
         self.reached_limits: dict[str, str] = {}
         """Why one of our own limits has ended a read, by service."""
 
@@ -76,12 +80,13 @@ class Schemas:
         processes, problems = self.read_each(
             {name: functools.partial(_processes, containers[name]) for name in containers}
         )
+        self.other_stores = {name: kind for name in sorted(processes) if (kind := store_among(processes[name] or ()))}
         jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
             name: functools.partial(log_in, containers[name], found, containers.values(), set(self.confidential))
-            for name, found in processes.items()
-            if found
+            for name in processes
+            if (found := server_processes(processes[name] or ()))
         }
-        others = [containers[name] for name in sorted(processes) if processes[name] == []]
+        others = [containers[name] for name in sorted(processes) if name not in jobs and processes[name] is not None]
         files, unsearched = self._sqlite_files(others, [containers[name] for name in jobs])
         limit = sqlite_files.MAX_FILES * self.limit_factor
         for name in (name for name in files if files[name][limit:]):
@@ -121,7 +126,12 @@ class Schemas:
         return {
             service: [name for tables in snapshot.values() for name, table in tables.items() if not table.is_view]
             for service, snapshot in self.before.items()
+            if not self.is_schemaless(service)
         }
+
+    def is_schemaless(self, service: str) -> bool:
+        """Whether its collections appear with their first documents, and so say nothing of a migration."""
+        return service in self._servers and self._servers[service].dialect == MONGODB
 
     def servers(self) -> dict[str, ServerSchema]:
         """Return each server that `read_before` has found, with its schema at that time."""
@@ -212,15 +222,15 @@ def task_container(service: str, node: SwarmNode, task: Mapping[str, Any], limit
 
 
 def _processes(container: Container) -> list[tuple[str, str]] | None:
-    """Return the processes of a database server, or None if the container has just ended."""
+    """Return the processes, or None if the container has just ended."""
     try:
         image = container.details["Config"]["Image"]
-        found = server_processes(container)
+        found = container.processes()
     except read_errors() as error:
         if is_gone(error):
             return None
         raise
-    if not found and _DATABASE_IMAGE.fullmatch(image):
+    if not server_processes(found) and _DATABASE_IMAGE.fullmatch(image):
         raise Unreadable(_NO_SERVER)
     return found
 

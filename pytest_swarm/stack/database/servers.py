@@ -1,27 +1,29 @@
-"""Recognises a PostgreSQL, MySQL or MariaDB server in a container, and queries it with its own client."""
+"""Recognises a database server in a container, and queries it with its own client, or MongoDB from its node."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.stack.database import catalog
-from pytest_swarm.stack.database.container_access import Container, TooLarge, Unreadable, read_errors
-from pytest_swarm.stack.database.logins import MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
-from pytest_swarm.stack.database.snapshot import Snapshot
+from pytest_swarm.stack.database import catalog, mongo_client
+from pytest_swarm.stack.database.container_access import Container, Output, TooLarge, Unreadable, read_errors
+from pytest_swarm.stack.database.logins import MONGODB, MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
+from pytest_swarm.stack.database.snapshot import Snapshot, Table
 
-_DIALECTS = {"postgres": POSTGRES, "postmaster": POSTGRES, "mysqld": MYSQL, "mariadbd": MYSQL}
+_DIALECTS = {"postgres": POSTGRES, "postmaster": POSTGRES, "mysqld": MYSQL, "mariadbd": MYSQL, "mongod": MONGODB}
 _CLIENTS = {POSTGRES: ("psql",), MYSQL: ("mariadb", "mysql")}
 _SECRET_FILE = re.compile(r"(.*(?:USER|USERNAME|PASS|PASSWORD|PASSWD|DB|DATABASE|URL|URI|DSN))_{1,2}FILE")
 _MAX_DATABASES = 50
 _MAX_PORTS = 2
 _READ_ATTEMPTS = 3
+_Run = Callable[[Sequence[str], Mapping[str, str]], Output]
+"""Runs the client instead of `Container.run`."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,6 +38,9 @@ class DatabaseServer:
 
     def read_schema(self, databases: Iterable[str] | None = None) -> Snapshot:
         """Read at least these databases, or all. Raises Unreadable."""
+        if self.dialect == MONGODB:  # a collection declares no fields
+            found = self.container.run_on_node([mongo_client.__name__], self.mongo_plan()).parsed(dict[str, list[str]])
+            return {catalog.name_of(each): {catalog.name_of(name): Table() for name in found[each]} for each in found}
         if self.dialect == MYSQL:
             return catalog.snapshot_of(self.rows(catalog.MYSQL_CATALOG))
         if databases is None:
@@ -45,17 +50,23 @@ class DatabaseServer:
         queries = [catalog.POSTGRES_LONG_QUERY, catalog.POSTGRES_CATALOG]
         return catalog.snapshot_of(row for name in names for row in self.rows(queries, name))
 
+    def mongo_plan(self) -> dict[str, object]:
+        """Return how a program on the node reaches the server."""
+        user, password, database = dataclasses.astuple(self.login)
+        account = {"username": user, "password": password, "authSource": database or "admin"} if user else {}
+        return {"pid": self.container.details["State"]["Pid"], "port": self.port, "account": account}
+
     def command(self, database: str = "", *queries: str) -> tuple[list[str], dict[str, str]]:
         """Return the client's arguments and environment."""
         login = dataclasses.replace(self.login, database=database or self.login.database)
         return catalog.client_command(self.dialect, self.client, login, self.port, *queries)
 
-    def query(self, query: str | Sequence[str], database: str = "") -> str:
+    def query(self, query: str | Sequence[str], database: str = "", run: _Run | None = None) -> str:
         """Return the client's complete output. Several queries share no transaction. Raises Unreadable."""
         command, environment = self.command(database, *([query] if isinstance(query, str) else query))
         # The engine sometimes ends the stream before the output arrives.
         for _ in range(_READ_ATTEMPTS):
-            output = self.container.run(command, environment)
+            output = (run or self.container.run)(command, environment)
             if catalog.rows_of(output.text) is not None:
                 return output.text
             if output.status:
@@ -63,9 +74,9 @@ class DatabaseServer:
                 raise Unreadable(next((line for line in lines if "error" in line.lower()), lines[0]))
         raise Unreadable(f"the output of {self.client} was incomplete")
 
-    def rows(self, query: str | Sequence[str], database: str = "") -> list[list[Any]]:
+    def rows(self, query: str | Sequence[str], database: str = "", run: _Run | None = None) -> list[list[Any]]:
         """As `query`, for statements that return each row as a JSON array."""
-        return catalog.rows_of(self.query(query, database)) or []
+        return catalog.rows_of(self.query(query, database, run)) or []
 
     def explain(self, error: Exception | str, confidential: Collection[str]) -> str:
         """Return an error's message, or a statement, without secrets."""
@@ -76,9 +87,9 @@ class DatabaseServer:
         return one_line(OutputFilter(spec, [*confidential, self.login.password])(str(error)))[:200]
 
 
-def server_processes(container: Container) -> list[tuple[str, str]]:
+def server_processes(processes: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     """Identify a server by its processes: an image may have any name, and may start its server from a script."""
-    return [(name, title) for name, title in container.processes() if name in _DIALECTS]
+    return [(name, title) for name, title in processes if name in _DIALECTS]
 
 
 def log_in(
@@ -90,7 +101,9 @@ def log_in(
     """Find an account that can read the schema of the server with these `processes`. Raises Unreadable."""
     dialect = _DIALECTS[processes[0][0]]
     titles = [title for _, title in processes]
-    client = _find_client(container, dialect, titles)
+    if dialect == MONGODB and container.node is None:
+        raise Unreadable("MongoDB is read only in a cluster")
+    client = "" if dialect == MONGODB else _find_client(container, dialect, titles)
     healthcheck = (container.details["Config"].get("Healthcheck") or {}).get("Test") or ()
     hints = "\n".join([*titles, " ".join(healthcheck)])
     own = _environment(container)

@@ -17,6 +17,7 @@ SERVER = shutil.which("mariadbd", path=f"{os.defpath}:/usr/sbin")
 
 class _Host:
     service = "db"
+    node = None
     details = {"Config": {}}  # noqa: RUF012
 
     def __init__(self, socket):

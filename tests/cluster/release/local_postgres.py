@@ -21,6 +21,7 @@ PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
 
 class _Host:
     service = "db"
+    node = None
     limit_factor = 1
 
     def __init__(self, folder: Path) -> None:

@@ -4,11 +4,21 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_swarm.checks.schema.fingerprints import FEWEST_ROWS
+from pytest_swarm.checks.schema.lost_values import lost_values
 from pytest_swarm.checks.schema.migration_watch import MigrationWatch
 from pytest_swarm.checks.schema.probes import ServerProbe
 from tests.cluster.release.local_mariadb import SERVER, local_mariadb
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
-from tests.unit.pytest_swarm.checks.schema.releases_of_rows import MOVES, RELEASES, check_move, check_release
+from tests.unit.pytest_swarm.checks.schema.releases_of_rows import (
+    MIGRATIONS,
+    MOVES,
+    RELEASES,
+    THOUSAND,
+    check_migration,
+    check_move,
+    check_release,
+)
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]
 
@@ -64,6 +74,11 @@ def test_only_rows_that_a_step_removed_have_vanished(database, name):
     check_release(*database, name)
 
 
+@pytest.mark.parametrize("name", MIGRATIONS)
+def test_only_values_that_are_nowhere_are_lost(database, name):
+    check_migration(*database, name)
+
+
 @pytest.mark.parametrize("name", MOVES)
 def test_rows_that_the_new_version_cannot_see_are_stranded(database, name):
     check_move(*database, name)
@@ -77,7 +92,20 @@ def test_any_name_and_type_can_be_followed(postgresql, mariadb):
 
         (count,) = (each for (_, table), each in probe.counts().items() if table.startswith("a's"))
 
-        assert [list(values) for values in count.windows[0].values()] == [["data", "at", "more"]]
+        assert [list(row)[1:] for row in count.sample.values()] == [["data"]]
+
+
+def test_a_large_and_wide_table_is_sampled(database):
+    run_sql, counts = database
+    run_sql(f"CREATE TABLE wide (id int PRIMARY KEY, {', '.join(f'c{n} int' for n in range(199))})")
+    run_sql(f"INSERT INTO wide (id, c198) SELECT n, n + 5000 FROM {THOUSAND}")
+    before = counts()
+    run_sql("UPDATE wide SET c198 = NULL WHERE id BETWEEN 450 AND 550")
+
+    (loss,) = lost_values(before, counts())
+
+    run_sql("DROP TABLE wide")
+    assert (loss.column, loss.had) == ("c198", FEWEST_ROWS)
 
 
 def test_only_a_table_that_was_written_to_is_read_again(postgresql):
@@ -90,7 +118,7 @@ def test_only_a_table_that_was_written_to_is_read_again(postgresql):
     after = probe.counts()
 
     assert after["postgres", "calm"] is before["postgres", "calm"]
-    assert after["postgres", "busy"].windows != before["postgres", "busy"].windows
+    assert after["postgres", "busy"].sample != before["postgres", "busy"].sample
 
 
 @pytest.mark.parametrize(("migration", "tables"), COPIES.items())

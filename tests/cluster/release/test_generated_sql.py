@@ -87,5 +87,5 @@ def test_postgresql(postgres: DatabaseServer, first: int) -> None:
 @pytest.mark.parametrize("first", range(0, 100, _PER_TEST))
 def test_mariadb(start: Start, tmp_path: Path, first: int) -> None:
     container, _ = serve(start, tmp_path, MARIADB, MARIADB_ROOT_PASSWORD="admin")
-    server = log_in(container, server_processes(container), (), ())[0]
+    server = log_in(container, server_processes(container.processes()), (), ())[0]
     assert {is_breaking(server, seed) for seed in range(first, first + _PER_TEST)} == {True, False}

@@ -28,7 +28,7 @@ TABLES = ["dropped", "narrowed", "nulled", "checked", "twice", "required", "cont
 @pytest.fixture(params=[POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
 def server(request: pytest.FixtureRequest, start: Start, tmp_path: Path) -> DatabaseServer:
     container, _ = serve(start, tmp_path, request.param, MARIADB_ROOT_PASSWORD="admin")
-    return log_in(container, server_processes(container), (), ())[0]
+    return log_in(container, server_processes(container.processes()), (), ())[0]
 
 
 @pytest.fixture

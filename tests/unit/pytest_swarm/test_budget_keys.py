@@ -31,7 +31,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_set
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.release.observers.effects.observer import EffectsObserver
-from pytest_swarm.checks.schema import migration_watch, watch
+from pytest_swarm.checks.schema import migration_watch, probes
 from pytest_swarm.checks.schema.locks import BlockedQuery
 from pytest_swarm.checks.schema.row_counts import Count
 from pytest_swarm.checks.shutdown import after_loads
@@ -259,6 +259,7 @@ def in_a_stack(load, before=None, after=None):
     load.spec["Labels"] = {NAMESPACE_LABEL: "stack"}
     database = Fake(read_before=lambda: None, unread=dict, servers=dict, before={"db": before} if before else {})
     database.read_each, database.reached_limits = gather, {}
+    database.other_stores, database.is_schemaless = {}, lambda _: False
     database.read_again = lambda *_: ({"db": (None, after)}, {})
     database.containers = lambda: {"db": None}
     load.patch.setattr(schemas, "StackSchemas", lambda *_: database)
@@ -297,7 +298,7 @@ def migration_that_deletes_rows(load):
             load.now = 2
 
     in_a_stack(load, schema_with("id"), schema_with("id"))
-    load.patch.setattr(watch, "SqliteProbe", lambda *_: Fake(queries=list, counts=counts, innodb_ids=dict))
+    load.patch.setattr(probes, "SqliteProbe", lambda *_: Fake(queries=list, counts=counts, innodb_ids=dict))
     load.patch.setattr(migration_watch, "_RECOUNT_SECONDS", 0)
     return load.measure(migrate)
 
@@ -319,7 +320,7 @@ def migration_that_blocks_a_request(load):
 
     in_a_stack(load, schema_with("id"), schema_with("id"))
     probe = Fake(queries=list, counts=dict, innodb_ids=dict, waits=waits)
-    load.patch.setattr(watch, "SqliteProbe", lambda *_: probe)
+    load.patch.setattr(probes, "SqliteProbe", lambda *_: probe)
     load.patch.setattr(migration_watch, "_RECOUNT_SECONDS", 0)
     load.patch.setattr(migration_watch, "_POLL_SECONDS", 0.001)
     load.delay(3, 12)

@@ -16,9 +16,9 @@ from pytest_swarm.verdict.problems import metrics_of, problems_of
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 
-def counted(audits: Audits) -> RunMetrics:
+def counted(audits: Audits, budget: str = "lost=0") -> RunMetrics:
     """What the budget of a run with these audits is applied to."""
-    return metrics_of(dataclasses.replace(load_run(books(10)[0], []), audits=audits))
+    return metrics_of(dataclasses.replace(load_run(books(10)[0], [], budget=budget), audits=audits))
 
 
 def figures(audits: Audits) -> Mapping[str, float]:

@@ -64,6 +64,7 @@ _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the database {service} was not fully checked: {reason}"
+    STORE_NOT_READ = Severity.NOTE, "the data in {service} was not read: {kind} is not supported"
     TABLE_REWRITTEN = (
         Severity.CAVEAT,
         "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
@@ -117,13 +118,21 @@ class SchemaChange(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid
         fields = {"table": self.table, "column": self.column, "constraint": self.constraint, "detail": self.detail}
         return _MESSAGES[self.kind].format_map(fields)
 
+    def given(self, vanished: Iterable[VanishedRows]) -> SchemaChange:
+        """Withdraw the guess of a rename if the data has not moved."""
+        own = (self.service, self.database, self.table, self.column)
+        is_lost = any(own == (each.service, each.database, each.table, each.column) for each in vanished)
+        if not (is_lost and self.kind in ("table-renamed", "column-renamed")):
+            return self
+        return structs.replace(self, kind="column-dropped" if self.column else "table-dropped", detail="")
+
     def with_use(self) -> str:
         """Describe the change and its table's use. An exception that names the change already proves the use."""
         return f"{self}; {self.use}" if self.use and not self.is_in_exception else str(self)
 
 
 class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A table whose rows a step of the release has deleted, or replaced by others."""
+    """The rows of a table, or the values of a column, that are nowhere after a step of the release."""
 
     service: str
     database: str
@@ -132,17 +141,27 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     after: int
     step: State = State.MIGRATION
     gone: Annotated[int, Meta(description="How many of the followed rows, which are a sample in a large table.")] = 0
+    column: Annotated[str, Meta(description="If not empty, the numbers count its values in the followed rows.")] = ""
+    is_dropped: Annotated[bool, Meta(description="Whether the table or the column no longer exists.")] = False
+
+    @property
+    def subject(self) -> str:
+        return f"{self.table}.{self.column}" if self.column else self.table
 
     @property
     def rows(self) -> int:
         """At least so many are gone."""
-        return max(self.before - self.after, self.gone)
+        return self.gone if self.is_dropped else max(self.before - self.after, self.gone)
 
     def __str__(self) -> str:
+        had = counted(self.before, "value" if self.column else "row")
+        if self.is_dropped:
+            return f"{self.subject} was dropped, and at least {self.gone} of its {had} are nowhere else"
+        if self.column:
+            return f"at least {self.rows} of the {had} of {self.subject} were emptied or set to one constant"
         if self.after >= self.before:
             return f"{self.table} has other rows in place of at least {self.gone}"
-        before = f"{self.before} rows" if self.before > 1 else f"{self.before} row"
-        return f"{self.table} went from {before} to {self.after}"
+        return f"{self.table} went from {had} to {self.after}"
 
 
 class StrandedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -211,6 +230,9 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         default_factory=dict
     )
     unchanged: Annotated[tuple[str, ...], Meta(description="The services whose schemas are as before.")] = ()
+    unread_stores: Annotated[dict[str, str], Meta(description="The kind of each other store, by service.")] = field(
+        default_factory=dict
+    )
     unread_tables: Annotated[tuple[str, ...], Meta(description="Changed, but never read by the old version.")] = ()
     uninserted_tables: Annotated[tuple[str, ...], Meta(description="Changed, but without an insert by it.")] = ()
     vanished_rows: tuple[VanishedRows, ...] = ()
@@ -241,6 +263,11 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         """Whether the old version did not both read and insert into a table whose change can break it."""
         return any(change.table in (*self.unread_tables, *self.uninserted_tables) for change in self.changes)
 
+    @property
+    def deleted_rows(self) -> list[VanishedRows]:
+        """The losses that make records disappear without an error of the schema."""
+        return [rows for rows in self.vanished_rows if not (rows.column or rows.is_dropped)]
+
     def lost_rows(self) -> list[VanishedRows | StrandedRows]:
         return [*self.vanished_rows, *self.stranded_rows]
 
@@ -257,12 +284,13 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         return [
             *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
             *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
+            *(SchemaFinding.STORE_NOT_READ(service=name, kind=kind) for name, kind in self.unread_stores.items()),
             *self._rewrite_findings(),
         ]
 
     def _rewrite_findings(self) -> list[RunFinding]:
         # A table that was emptied and filled again has new files too.
-        refilled = {rows.table for rows in self.vanished_rows if rows.gone >= rows.before}
+        refilled = {rows.table for rows in self.deleted_rows if rows.gone >= rows.before}
         tables = list(dict.fromkeys(each.table for each in self.rewritten_tables if each.table not in refilled))
         noun = "tables" if tables[1:] else "table"
         return [SchemaFinding.TABLE_REWRITTEN(tables=f"the {noun} {_listed(tables)}")] if tables else []

@@ -98,6 +98,21 @@ def test_the_changed_tables_that_the_old_version_did_not_use_are_named(risky, ro
     assert any(note.endswith("never read notes, and never inserted into notes and orders") for note in conclusion.notes)
 
 
+@pytest.mark.parametrize(("migrations", "rollout"), [(RELEASE.migrations, "partly tested"), ((), "safe")])
+@pytest.mark.parametrize(
+    ("schema", "note"),
+    [
+        (SchemaAudit(unread_stores={"files": "S3"}), "the data in files was not read: S3 is not supported"),
+        (SchemaAudit(not_compared={"db": "denied"}), "the schema of db was not compared: denied"),
+    ],
+)
+def test_a_store_that_was_not_read_is_named_and_leaves_a_migration_open(schema, note, migrations, rollout):
+    run = release(Audits(schema=schema, release=structs.replace(RELEASE, migrations=migrations)))
+
+    assert conclusion_of(of_one_service(run)).safety["rollout"] == rollout
+    assert list(map(str, schema.findings())) == [note]
+
+
 @pytest.mark.parametrize(("limit", "result"), [(0, "failed"), (0.4, "failed"), (0.5, "passed")])
 def test_a_demanded_share_fails_the_test_but_makes_no_step_unsafe(monkeypatch, limit, result):
     audits = Audits(release=RELEASE, changed_code=TracedStack(monkeypatch, server=[2]).trace())

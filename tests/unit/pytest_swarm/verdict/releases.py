@@ -59,7 +59,7 @@ def release(
     audits = revised(Audits(release=RELEASE).merged(audits))
     return dataclasses.replace(
         load_run(ledger, operations, budget=budget),
-        verdicts=tuple(Budget.parse(budget).judge(ledger, *counted(audits))),
+        verdicts=tuple(Budget.parse(budget).judge(ledger, *counted(audits, budget))),
         inferred=tuple(findings),
         audits=audits,
         change=ChangeOutcome(failure),

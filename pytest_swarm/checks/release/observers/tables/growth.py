@@ -47,7 +47,7 @@ class TablesObserver(SweepObserver):
     def last_rows(self, others: Audits) -> Iterator[Row]:
         schema = others.schema or SchemaAudit()
         self._stranded = {Subject(Aspect.TABLE, rows.table) for rows in schema.stranded_rows}
-        return map(_row_of, schema.vanished_rows)
+        return map(_row_of, schema.deleted_rows)
 
     def amend(self, audit: SweepAudit) -> SweepAudit:
         # The problem of stranded rows says more than that their table has stopped growing.

@@ -219,7 +219,7 @@ class Task:
 
     def runs_database_server(self) -> bool:
         with contextlib.suppress(*read_errors()):  # it may have exited
-            return bool(server_processes(self.container))
+            return bool(server_processes(self.container.processes()))
         return False
 
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[ServiceLine]:

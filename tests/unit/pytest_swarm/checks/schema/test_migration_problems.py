@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.schema import (
@@ -10,6 +11,7 @@ from pytest_swarm.analysis.audits.release.schema import (
     RewrittenTable,
     RewrittenValues,
     SchemaAudit,
+    SchemaChange,
     StrandedRows,
     VanishedRows,
 )
@@ -122,6 +124,34 @@ def test_each_table_that_loses_rows_is_a_problem() -> None:
             '@pytest.mark.loss_budget(rows_lost={"notes": "any"})',
         ),
     ]
+
+
+ERASED = structs.replace(vanished("orders"), column="address", gone=7)
+
+
+@pytest.mark.parametrize(
+    ("budget", "status"),
+    [
+        ("rows_lost.orders.address=any", "passed"),
+        ("rows_lost.orders=7", "passed"),
+        ("rows_lost.orders.id=any", "over-budget"),
+    ],
+)
+def test_a_column_is_accepted_by_its_own_name_or_its_tables(budget: str, status: str) -> None:
+    audits = Audits(schema=SchemaAudit(compared=("db",), vanished_rows=(ERASED,)))
+
+    (found,) = verdict_of(release(audits), KEYWORDS)[1]
+
+    assert found.title == "The migration destroys the values of orders.address"
+    assert found.accepted_by == '@pytest.mark.loss_budget(rows_lost={"orders.address": "any"})'
+    assert release(audits, budget=budget).status == status
+
+
+@pytest.mark.parametrize(("column", "expected"), [("address", "column-dropped"), ("note", "column-renamed")])
+def test_a_rename_needs_the_values(column: str, expected: str) -> None:
+    guess = SchemaChange(kind="column-renamed", service="db", database="app", table="orders", column=column)
+
+    assert guess.given([ERASED]).kind == expected
 
 
 @pytest.mark.parametrize("dialect", [KEYWORDS, COMMAND], ids=["marker", "option"])

@@ -6,13 +6,16 @@ import sqlite3
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.schema import fingerprints
 from pytest_swarm.checks.schema.probes import sqlite_counts
 from pytest_swarm.checks.schema.row_history import Reading, rewritten_values, vanished_rows
 from tests.unit.pytest_swarm.checks.schema.releases_of_rows import (
     COPY,
+    MIGRATIONS,
     MOVES,
     RELEASES,
     THOUSAND,
+    check_migration,
     check_move,
     check_release,
     readings_of,
@@ -22,6 +25,7 @@ from tests.unit.pytest_swarm.checks.schema.releases_of_rows import (
 @pytest.fixture
 def database():
     with contextlib.closing(sqlite3.connect(":memory:")) as connection:
+        connection.create_function("concat", -1, lambda *parts: "".join(map(str, parts)))
         yield (
             connection.executescript,
             lambda: {("app", name): each for name, each in sqlite_counts(connection).items()},
@@ -31,6 +35,57 @@ def database():
 @pytest.mark.parametrize("name", RELEASES)
 def test_only_rows_that_a_step_removed_have_vanished(database, name):
     check_release(*database, name)
+
+
+@pytest.mark.parametrize("name", MIGRATIONS)
+def test_only_values_that_are_nowhere_are_lost(database, name):
+    check_migration(*database, name)
+
+
+@pytest.fixture
+def sampled(database, monkeypatch):
+    """Only 300 rows of each table are read."""
+    monkeypatch.setattr(fingerprints, "_MOST_VALUES", 0)
+    return database
+
+
+LARGE = f"""CREATE TABLE people (id int PRIMARY KEY, name text, phone text);
+INSERT INTO people SELECT n + 1, 'Name' || (n + 2000), '555-' || (n + 5000) FROM {THOUSAND}"""
+MOVED = "CREATE TABLE roles (id integer PRIMARY KEY, a, b); INSERT INTO roles (a, b) SELECT {} FROM people ORDER BY -id"
+
+
+@pytest.mark.parametrize(
+    ("migration", "expected"),
+    [
+        ("UPDATE people SET phone = NULL WHERE id BETWEEN 450 AND 550", ["people.phone"]),
+        (
+            "DELETE FROM people WHERE id BETWEEN 450 AND 550; INSERT INTO people SELECT -id, id, id FROM people",
+            ["people"],
+        ),
+        ("DELETE FROM people WHERE id = 500", ["people"]),
+        ("DELETE FROM people; INSERT INTO people SELECT -id, id, id FROM events", ["people"]),
+        ("DROP TABLE people", ["people"]),
+        ("DELETE FROM people WHERE id < 400; ALTER TABLE people RENAME TO roles", ["people"]),
+        ("ALTER TABLE people RENAME TO roles", []),
+        ("INSERT INTO people SELECT -id, id, id FROM people", []),
+        ("UPDATE people SET id = id + 5000", []),
+        (MOVED.format("name, phone") + "; DROP TABLE people", []),
+        (MOVED.format("id, phone") + "; ALTER TABLE people DROP phone", []),
+        (MOVED.format("id, name") + "; ALTER TABLE people DROP phone", ["people.phone"]),
+    ],
+)
+def test_a_sample_covers_the_whole_table(sampled, migration, expected):
+    _, *readings = readings_of(*sampled, (None, LARGE), (State.MIGRATION, migration))
+
+    assert not readings[0].counts["app", "people"].is_whole
+    assert [each.subject for each in vanished_rows("db", readings)] == expected
+
+
+@pytest.mark.parametrize(("dropped", "expected"), [("people", []), ("users", ["users"])])
+def test_a_rollback_may_drop_only_what_the_release_has_added(database, dropped, expected):
+    steps = (State.MIGRATION, LARGE), (None, ""), (State.ROLLBACK, f"DROP TABLE {dropped}")
+
+    assert [each.subject for each in vanished_rows("db", readings_of(*database, *steps))] == expected
 
 
 @pytest.mark.parametrize("name", MOVES)

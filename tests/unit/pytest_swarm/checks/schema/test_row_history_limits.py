@@ -4,7 +4,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.schema import StrandedRows
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
+from pytest_swarm.checks.schema.fingerprints import FEWEST_ROWS, fingerprint
 from pytest_swarm.checks.schema.row_counts import Count
 from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanished_rows
 
@@ -13,15 +13,15 @@ MIGRATION = State.MIGRATION
 
 
 def table(*ranges, rows=None, columns="abcd", edited=(), edited_columns="abcd"):
-    """The rows with the keys in these ranges. Each value is its row's key, unless it was edited."""
+    """The rows with the keys in these ranges, in the order of their hashes. Each value is of its row alone."""
     keys = [key for each in ranges for key in each]
-    ends = [keys[:WINDOW_ROWS], keys[::-1][:WINDOW_ROWS]] if len(keys) >= WINDOW_ROWS else [keys]
 
-    def values(key):
-        return {column: "new" if key in edited and column in edited_columns else str(key) for column in columns}
+    def row(key):
+        values = {name: f"{'new' * (key in edited and name in edited_columns)}{name}{key}" for name in ("id", *columns)}
+        return {column: fingerprint(value.encode(), "") for column, value in values.items()}
 
-    windows = tuple({str(key): values(key) for key in end} for end in ends)
-    return Count(tuple(columns), rows or len(keys), key=("id",), windows=windows)
+    newest = [*map(row, keys[::-1][:FEWEST_ROWS])] if len(keys) >= FEWEST_ROWS else None
+    return Count(("id", *columns), rows or len(keys), key=("id",)).with_rows([*map(row, keys[:FEWEST_ROWS])], newest)
 
 
 def keyless(rows):
@@ -79,30 +79,33 @@ HUGE = table(range(1000), rows=1_000_000)
         (LARGE, table(range(1100)), []),
         (LARGE, table(range(1300)), []),
         (LARGE, table(range(289), range(299, 1010)), [10]),
-        (LARGE, table(range(300, 1300)), [600]),
+        (LARGE, table(range(300, 1300)), [300]),
         (HUGE, table(range(2000), rows=1_001_000), []),
+        (table(range(20)), table(range(100, 500), rows=1_000_000), []),
         (HUGE, table(range(300, 1100), rows=999_800), [300]),
         (HUGE, table(range(1000), rows=599_999), [400_001]),
         (table(range(20)), table(range(20), edited=range(15)), [15]),
         (table(range(20)), table(range(20), edited=range(14)), []),
     ],
 )
-def test_a_window_shows_lost_rows_only_as_far_as_it_reaches(before, after, expected):
+def test_a_sample_shows_lost_rows_only_as_far_as_it_reaches(before, after, expected):
     assert gone(reading(before), reading(after, UPDATE)) == expected
 
 
-@pytest.mark.parametrize(("edited", "expected"), [("a", []), ("ab", [20])])
-def test_a_copy_has_more_than_half_of_a_rows_values(edited, expected):
+@pytest.mark.parametrize(("edited", "expected"), [("ab", []), ("abc", [20])])
+def test_a_copy_in_a_new_table_has_half_of_a_rows_values(edited, expected):
     copy = table(range(20), edited=range(20), edited_columns=edited)
 
     assert gone(reading(table(range(20))), reading(table(), UPDATE, people=copy)) == expected
 
 
-def test_a_large_table_may_move_to_one_with_fewer_columns():
-    assert gone(reading(LARGE), reading(table(), UPDATE, people=table(range(1000), columns="abc"))) == []
+def test_a_large_table_that_moves_to_one_with_fewer_columns_loses_only_those():
+    readings = [reading(LARGE), reading(table(), UPDATE, people=table(range(1000), columns="abc"))]
+
+    assert [each.subject for each in vanished_rows("db", readings)] == ["users.d"]
 
 
-def test_other_rows_in_a_table_of_two_windows_are_no_archive():
+def test_other_rows_in_a_table_that_was_sampled_are_no_archive():
     before = reading(table(range(20)), people=table(range(100, 500)))
 
     assert gone(before, reading(table(), UPDATE, people=table(range(100, 520)))) == [20]

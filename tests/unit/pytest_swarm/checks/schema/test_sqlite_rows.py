@@ -3,40 +3,27 @@
 import contextlib
 import os
 import sqlite3
-import subprocess
 import sys
+from unittest.mock import ANY
 
 import pytest
 
+from pytest_swarm.checks.schema import fingerprints
+from pytest_swarm.checks.schema.fingerprints import SampledTable
 from pytest_swarm.checks.schema.probes import SqliteProbe
-from pytest_swarm.checks.schema.sqlite_rows import SqliteTable, rows_in
-from pytest_swarm.stack.database.container_access import Output, Unreadable
+from pytest_swarm.checks.schema.sqlite_rows import rows_in
+from pytest_swarm.stack.database.container_access import Unreadable
+from tests.unit.pytest_swarm.checks.schema.local_node import LocalContainer
 
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
 
 USERS = "CREATE TABLE users (id integer PRIMARY KEY, name text); INSERT INTO users VALUES (1, 'secret-name'), (2, 'b')"
 
 
-class LocalNode:
-    printed = ""
-
-    def run(self, command, environment):
-        arguments = [sys.executable, *command[1:]]
-        done = subprocess.run(arguments, env=environment, capture_output=True, text=True, timeout=30, check=False)
-        self.printed = done.stdout
-        return Output(done.returncode, done.stdout, done.stderr)
-
-
-class LocalContainer:
-    def __init__(self):
-        self.node = LocalNode()
-        self.details = {"State": {"Pid": os.getpid()}}
-
-
 @pytest.mark.parametrize("journal", ["DELETE", "WAL"])
 def test_only_hashes_leave_the_node_and_a_writer_is_not_disturbed(tmp_path, journal):
     path = tmp_path / "my store"
-    container = LocalContainer()
+    container = LocalContainer(os.getpid())
     with contextlib.closing(sqlite3.connect(path)) as writer:
         writer.executescript(f"PRAGMA journal_mode = {journal}; {USERS}; BEGIN EXCLUSIVE")
         files = set(tmp_path.iterdir())
@@ -45,7 +32,7 @@ def test_only_hashes_leave_the_node_and_a_writer_is_not_disturbed(tmp_path, jour
 
         assert set(tmp_path.iterdir()) == files
     assert (count.columns, count.key, count.rows) == (("id", "name"), ("id",), 2)
-    assert [list(values) for values in count.windows[0].values()] == [["name"], ["name"]]
+    assert [list(row) for row in count.sample.values()] == [["id", "name"]] * 2
     assert "secret-name" not in container.node.printed
 
 
@@ -58,7 +45,17 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path, content, problem):
         path.write_text(content)
 
     with pytest.raises(Unreadable, match=f"shop.db {problem}$"):
-        SqliteProbe(LocalContainer(), [str(path)]).counts()
+        SqliteProbe(LocalContainer(os.getpid()), [str(path)]).counts()
+
+
+def test_a_node_hashes_what_a_servers_client_prints():
+    rows = f'[0, 0, ["{b"secret-name".hex()}", null, ""]]'
+    plan = {"command": ["sh", "-c", 'printf "%s\\n%s" "$ROWS" "$CUT"; echo failed >&2; exit 3'], "salt": "salt"}
+    plan["environment"] = {"ROWS": rows, "CUT": rows[:20]}
+
+    output = LocalContainer(os.getpid()).run_on_node([fingerprints.__name__], plan)
+
+    assert output == (3, f'[0, 0, ["{fingerprints.fingerprint(b"secret-name", "salt")}", null, ""]]\n', "failed\n")
 
 
 def test_views_and_search_indexes_are_not_counted():
@@ -67,4 +64,4 @@ def test_views_and_search_indexes_are_not_counted():
             'CREATE TABLE "a""b" AS SELECT 1 AS id; CREATE VIEW v AS SELECT 1;'
             "create  virtual\ntable search USING fts4(body, content='')"
         )
-        assert rows_in(connection, "salt") == [SqliteTable('a"b', ("id",), key=(), rows=1)]
+        assert rows_in(connection, "salt") == [SampledTable('a"b', ("id",), key=(), rows=1, sample=[ANY])]

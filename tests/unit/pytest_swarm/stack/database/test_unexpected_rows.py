@@ -48,16 +48,16 @@ READERS = {
         [[1, "SELECT 1 FROM orders", 2.0, 2.0, True, [2]], [2, "UPDATE orders SET a = 1", 3.0, 3.0, False, None]],
     ),
     "counts": (
-        lambda rows: sum(count.rows or 0 for count in probe(POSTGRES, rows).counts().values()),
+        lambda rows: sum(count.rows or 0 for count in probe(POSTGRES, rows, []).counts().values()),
         [["shop", "orders", ["id"], 2]],
     ),
     "tables of MySQL": (
-        lambda rows: probe(MYSQL, rows, [[2]], [[0, 0, "0123456789ab"]]).counts(),
+        lambda rows: probe(MYSQL, rows, [[2]], [[0, 0, ["0123456789ab"]]]).counts(),
         [["shop", "orders", "id", "int", 1, None]],
     ),
     "keys": (
         lambda rows: probe(POSTGRES, [["shop", "orders", ["id", "item"], 1, [], ["id"], "orders"]], rows).counts(),
-        [[0, 0, "0123456789abcde"]],
+        [[0, 0, ["0123456789ab", None]]],
     ),
 }
 

@@ -31,7 +31,7 @@ class Report(msgspec.Struct):
 
 def probe_modules(own: Sequence[str]) -> list[str]:
     """Return the full names of a probe's modules, preceded by the modules that all probes share."""
-    return [f"{__package__}.probe.{name}" for name in ("job", "serving", *own)]
+    return [name if "." in name else f"{__package__}.probe.{name}" for name in ("job", "serving", *own)]
 
 
 class BrokerProbe:

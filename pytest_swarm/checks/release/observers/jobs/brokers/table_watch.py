@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -16,14 +17,15 @@ from pytest_swarm.checks.release.observers.jobs.brokers.states import QueueState
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.database import mongo_client
 from pytest_swarm.stack.database.catalog import name_of
 from pytest_swarm.stack.database.container_access import Container, read_errors
-from pytest_swarm.stack.database.logins import POSTGRES
+from pytest_swarm.stack.database.logins import MONGODB, POSTGRES
 from pytest_swarm.stack.database.schemas import Schemas
 from pytest_swarm.stack.database.servers import DatabaseServer
 from pytest_swarm.stack.database.sqlite_files import source_of
 
-MODULES = ("table_rows", "table_sources", "table_poller")
+MODULES = ("table_rows", "table_sources", mongo_client.__name__, "table_collections", "table_poller")
 _MAX_DATABASES = 20
 _NODE_PID = 1
 
@@ -31,7 +33,7 @@ _NODE_PID = 1
 class _Database(NamedTuple):
     service: str
     name: str
-    """A database of PostgreSQL, or a file of SQLite. One client of MySQL reads all databases."""
+    """A database of PostgreSQL, or a file of SQLite. One client of MySQL or MongoDB reads all databases."""
 
 
 class TableWatch:
@@ -167,9 +169,10 @@ class TableWatch:
         known = self._schemas.servers().get(database.service)
         if known is None:
             return container, {"path": source_of(container, database.name)}
+        if known.server.dialect == MONGODB:
+            return container, dataclasses.replace(known.server, container=container).mongo_plan()
         client, environment = lasting_client(known.server, database.name)
-        variables = [f"--env={name}" for name in environment]
-        command = ["docker", "exec", "--interactive", *variables, container.id, *client]
+        command = container.exec_command(client, environment)
         return container, {"dialect": known.server.dialect, "command": command, "environment": environment}
 
     def _request(self, database: _Database, request: Mapping[str, object]) -> Report:

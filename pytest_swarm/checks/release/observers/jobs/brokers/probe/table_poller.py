@@ -10,6 +10,7 @@ from typing import Any
 
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import MAX_JOBS
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.serving import serve
+from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_collections import MongoSource
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_rows import TableRows
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_sources import RowSource, ServerSource, SqliteSource
 
@@ -32,6 +33,8 @@ class Poller:
         self._followed: list[str] | None = None
         self._queues: list[str] = []
         self._may_have_queue = False
+        self._is_paused: bool | None = None
+        """Whether the workers are paused; None before their first pause."""
         self._numbers = iter(range(1, MAX_JOBS + 1))
         self._read_at = 0.0
         self._pause = 0.0
@@ -61,6 +64,7 @@ class Poller:
         if "paused" in request:
             self._may_have_queue = True
             self._pause = 0.0
+            self._is_paused = request["paused"]
             for table in self._tables.values():
                 table.note_pause(is_paused=request["paused"])
         return {
@@ -75,7 +79,7 @@ class Poller:
         is_file = "path" in self._plan
         try:
             if self._source is None:
-                self._source = SqliteSource(self._plan["path"]) if is_file else ServerSource(self._plan)
+                self._source = _source_of(self._plan)
             readings = self._source.read(self._followed)
         except OSError as error:  # the database may be restarting
             self._error = str(error)
@@ -94,6 +98,8 @@ class Poller:
                 self._tables[name].add(reading, self._read_at, now)
             else:
                 self._tables[name] = TableRows(name, reading, self._numbers)
+                if self._is_paused is not None:  # a collection begins with its first document
+                    self._tables[name].note_pause(is_paused=self._is_paused)
         self._read_at = began
 
     def _close(self) -> None:
@@ -103,6 +109,12 @@ class Poller:
         # The next source reads every table that still exists.
         for table in self._tables.values():
             table.lose_sight()
+
+
+def _source_of(plan: Mapping[str, Any]) -> RowSource:
+    if "path" in plan:
+        return SqliteSource(plan["path"])
+    return ServerSource(plan) if "command" in plan else MongoSource(plan)
 
 
 def main() -> None:

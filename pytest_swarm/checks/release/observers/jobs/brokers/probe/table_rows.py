@@ -32,6 +32,8 @@ class LastRows(NamedTuple):
     is_whole: bool
     has_newest: bool = True
     """Whether a new row would be among them, which is not certain in a part of a table with random keys."""
+    is_sparse: bool = False
+    """Whether a row lacks its empty columns, as a document does."""
 
 
 class Activity(NamedTuple):
@@ -148,7 +150,7 @@ class TableRows:
         pending = self._pending or self._pending_values()
 
         def is_updated(row: _Row, values: Values) -> bool:
-            differences = [values.get(column) != value for column, value in pending.items()]
+            differences = [values.get(column, "") != value for column, value in pending.items()]
             # A finished job's column may return to its first value, as a worker's id does when that worker stops.
             return any(differences) and (all(differences) or row.fate is Fate.FINISHED)
 
@@ -187,11 +189,11 @@ class TableRows:
     def _pending_values(self) -> Values:
         """Return the values that all rows had in the pause, and have lost since."""
         held = [row for row in self._rows if row.is_held]
-        first = {column: held[0].first[column] for column in held[0].changed - self._requested} if held else {}
+        first = {column: held[0].first.get(column, "") for column in held[0].changed - self._requested} if held else {}
         return {
             column: value
             for column, value in first.items()
-            if all(row.first.get(column) == value != row.values.get(column) for row in held)
+            if all(row.first.get(column, "") == value != row.values.get(column, "") for row in held)
         }
 
     def _shows_ends(self) -> bool:
@@ -218,7 +220,8 @@ class TableRows:
     def _update(self, key: str, values: Values, since: float, now: float) -> None:
         """A column that a migration adds or drops is no change."""
         earlier = self._present[key].values
-        changed = {column for column in values.keys() & earlier.keys() if values[column] != earlier[column]}
+        columns = values.keys() | earlier.keys() if self._latest.is_sparse else values.keys() & earlier.keys()
+        changed = {column for column in columns if values.get(column) != earlier.get(column)}
         if changed and self._present[key].ended:
             self._begin(key, earlier, since)
         if not changed or key not in self._present:

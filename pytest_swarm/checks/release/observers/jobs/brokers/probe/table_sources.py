@@ -22,7 +22,7 @@ _SEARCHED_ROWS = 200
 _QUEUE_ROWS = 2000
 _WHOLE_ROWS = 10_000
 """Only a counter puts the new rows last. Tables with another key are read whole, up to this many rows in all."""
-_VALUE_LENGTH = 40
+VALUE_LENGTH = 40
 _ARGUMENTS = 50  # a function of PostgreSQL takes at most 100
 _RESPONSE_SECONDS = 10.0
 _END = "end"
@@ -128,7 +128,7 @@ class ServerSource:
             self._whole = _smallest(sizes)
             self._idle = {name for name in self._whole if sizes[name] >= _SEARCHED_ROWS and wanted is None}
         names = [name for name in self._tables if wanted is None or name in wanted]
-        limits = {name: _limit_for(wanted, is_read_whole=name in self._whole) for name in names}
+        limits = {name: limit_for(wanted, is_read_whole=name in self._whole) for name in names}
         checksum = f"concat(count(*), ' ', coalesce({self._dialect.checksum}, 0))"
         queries = {
             name: _count_of(self._tables[name].sql_name)
@@ -176,7 +176,7 @@ class ServerSource:
         key = sorted((column for column in columns if column.key_position), key=lambda each: each.key_position or 0)
         # Without a key, the first column identifies a row for as long as its values are distinct.
         identity = ", '-', ".join(as_hex(column, 1000) for column in key or columns[:1])
-        texts = [as_hex(column, _VALUE_LENGTH) for column in columns]
+        texts = [as_hex(column, VALUE_LENGTH) for column in columns]
         groups = (texts[start : start + _ARGUMENTS] for start in range(0, len(texts), _ARGUMENTS))
         values = ", ".join(f"concat_ws(',', {', '.join(group)})" for group in groups)
         query = f"SELECT concat_ws(',', concat({identity}), {values}) AS line FROM {sql_name} t"
@@ -280,7 +280,7 @@ def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | Non
     keys = {}
     for name, has_rowid in listed:
         if has_rowid:
-            readings[name] = _sqlite_rows(connection, name, (), _limit_for(wanted, is_read_whole=False))
+            readings[name] = _sqlite_rows(connection, name, (), limit_for(wanted, is_read_whole=False))
             continue
         key = dict(connection.execute("SELECT name, upper(coll) FROM pragma_index_xinfo(?) WHERE key", [name]))
         if set(key.values()) <= {"BINARY", "NOCASE", "RTRIM"}:
@@ -289,14 +289,14 @@ def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | Non
             readings[name] = _UNFOLLOWED  # only the application has that collation
     whole = _smallest({name: connection.execute(_count_of(_quoted(name))).fetchone()[0] for name in keys})
     for name, columns in keys.items():
-        readings[name] = _sqlite_rows(connection, name, columns, _limit_for(wanted, is_read_whole=name in whole))
+        readings[name] = _sqlite_rows(connection, name, columns, limit_for(wanted, is_read_whole=name in whole))
     return readings
 
 
 def _sqlite_rows(connection: sqlite3.Connection, name: str, key: Sequence[str], limit: int) -> LastRows:
     """Read a table by its `key`, or else by its rowid, which is a counter."""
     columns = [column for (column,) in connection.execute("SELECT name FROM pragma_table_info(?)", [name])]
-    texts = [f"coalesce(substr(CAST({_quoted(column)} AS TEXT), 1, {_VALUE_LENGTH}), '')" for column in columns]
+    texts = [f"coalesce(substr(CAST({_quoted(column)} AS TEXT), 1, {VALUE_LENGTH}), '')" for column in columns]
     identity = " || '-' || ".join(f"hex({_quoted(column)})" for column in key) or "_rowid_"
     order = ", ".join(f"{_quoted(column)} DESC" for column in key) or "_rowid_ DESC"
     query = f"SELECT {identity}, {', '.join(texts)} FROM {_quoted(name)} ORDER BY {order} LIMIT {limit}"
@@ -323,7 +323,7 @@ def _count_of(sql_name: str) -> str:
     return f"SELECT count(*) FROM (SELECT 1 FROM {sql_name} LIMIT {_WHOLE_ROWS}) t"
 
 
-def _limit_for(wanted: Collection[str] | None, *, is_read_whole: bool) -> int:
+def limit_for(wanted: Collection[str] | None, *, is_read_whole: bool) -> int:
     if is_read_whole:
         return 2 * _WHOLE_ROWS  # it may grow
     return _SEARCHED_ROWS if wanted is None else _QUEUE_ROWS
