@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.benchmarks.releases.programs import run
 
 FOLDER = Path(__file__).parent
-STACKS = ("helpdesk", "bookshop", "invoices", "tickets", "boxoffice", "laravel", "shop")
+STACKS = ("helpdesk", "bookshop", "invoices", "tickets", "boxoffice", "laravel", "shop", "support")
 # Your own settings, such as signing or hooks, must not apply to the temporary repository.
 GIT = (
     *("env", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1"),

@@ -37,15 +37,15 @@ PYTHON_PACKAGES = (
     *("django==5.2.*", "gunicorn==23.*", "celery[redis]==5.5.*"),
     *("psycopg2-binary==2.9.*", "whitenoise==6.*", "async-timeout"),
 )
-_LAST_OF_JAVA = "pr-java-activemq:1"
-"""The shop has a script of its own, which builds this image last."""
+_LAST_IMAGES = {"shop": "pr-java-activemq:1", "support": "pr-support-python:3"}
+"""Each of these stacks has a script of its own, which builds this image last."""
 
 
 def missing(stack: Path) -> dict[str, str]:
     """Return the base images that a stack names and the engine lacks, by their program."""
     text = "".join(file.read_text() for file in (stack / "compose.yml", *stack.rglob("Dockerfile")))
     named = {name: image for name in DEBIAN_PACKAGES if (image := f"pr-{name}:1") in text}
-    named |= {"java": _LAST_OF_JAVA} if _LAST_OF_JAVA in text else {}
+    named |= {name: image for name, image in _LAST_IMAGES.items() if image in text}
     return {name: image for name, image in named.items() if not exists(image)}
 
 
@@ -54,8 +54,8 @@ def exists(image: str) -> bool:
 
 
 def build(name: str, image: str, python_packages: Sequence[str] = PYTHON_PACKAGES) -> None:
-    if name == "java":
-        run("bash", Path(__file__).with_name("shop") / "images.sh")
+    if name in _LAST_IMAGES:
+        run("bash", Path(__file__).with_name(name) / "images.sh")
         return
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder)

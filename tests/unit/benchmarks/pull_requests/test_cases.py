@@ -50,7 +50,10 @@ def test_selection(tmp_path: Path) -> None:
     patch = tmp_path / "own.patch"
     patch.touch()
 
-    assert [case.stack for case in select(names=["01", "bookshop/01", "shop/02"])] == list(STACKS)
+    assert [case.stack for case in select(names=["01", "bookshop/01", "shop/02"])] == [
+        *(stack for stack in STACKS if stack != "shop"),
+        "shop",
+    ]
     assert [case.name for case in select("helpdesk", ["06", str(patch)])] == [
         "helpdesk/06-job-argument",
         "helpdesk/own",
