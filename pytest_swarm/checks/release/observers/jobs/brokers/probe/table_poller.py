@@ -75,11 +75,11 @@ class Poller:
         }
 
     def _poll(self) -> None:
-        began = time.time()
         is_file = "path" in self._plan
         try:
             if self._source is None:
                 self._source = _source_of(self._plan)
+            began = time.time()  # loading MongoDB's driver can take longer than a reading stays fresh
             readings = self._source.read(self._followed)
         except OSError as error:  # the database may be restarting
             self._error = str(error)
