@@ -28,7 +28,7 @@ _SAME_WRITE_SECONDS = 0.05
 _MAX_DETAILS = 3
 
 
-class Frame(NamedTuple):
+class ProjectFrame(NamedTuple):
     path: str
     line: int
 
@@ -54,7 +54,7 @@ def details_after(lines: Sequence[tuple[float, str]], index: int) -> list[str]:
     return list(itertools.takewhile(is_continuation, _written_with(lines, index)))[:_MAX_DETAILS]
 
 
-def frames_in(entry: Sequence[str], paths: Collection[str]) -> list[Frame]:
+def frames_in(entry: Sequence[str], paths: Collection[str]) -> list[ProjectFrame]:
     """Return the frames that are in one of the project's `paths`, the innermost first."""
     text = ESCAPES.sub("", "\n".join(entry)[:_MAX_CHARACTERS])
     text = _ESCAPED.sub(lambda found: {"n": "\n", "t": "\t"}.get(found[1], found[1]), text)
@@ -64,7 +64,7 @@ def frames_in(entry: Sequence[str], paths: Collection[str]) -> list[Frame]:
     frames = []
     for place in reversed(places) if _OUTERMOST_FIRST.search(text) else places:
         if path := _own_path(place["path"], (place["package"] or "").replace(".", "/"), paths):
-            frames.append(Frame(path, int(place["line"])))
+            frames.append(ProjectFrame(path, int(place["line"])))
     return list(dict.fromkeys(frames))
 
 

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.verdict.counts import BudgetCount
-from pytest_swarm.verdict.model import Evidence, Origin, Step
+from pytest_swarm.verdict.model import ErrorOrigin, Evidence, Step
 
 OldOrNew = Literal["old", "new", ""]
 FailedRoute = tuple[str, str, int]
@@ -243,7 +243,7 @@ class Draft(Harm):
     """Sentences that follow its fix."""
     acceptance: list[Fix] = dataclasses.field(default_factory=list)
     """The lines that follow those of its fix. They replace the line for its budget keys."""
-    origin: Origin | None = None
+    origin: ErrorOrigin | None = None
 
     def amend_fix(self, fix: str, settings: Sequence[Fix]) -> None:
         """Adapt its fix to that of another problem. Only the check whose claim has won may do so."""

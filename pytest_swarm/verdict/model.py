@@ -47,7 +47,7 @@ class Evidence(Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
-class Origin(_VerdictPart, frozen=True, kw_only=True):
+class ErrorOrigin(_VerdictPart, frozen=True, kw_only=True):
     """The frame of the project in the traceback of a problem: the innermost changed one, or else the innermost one."""
 
     path: str
@@ -78,7 +78,7 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
     already_in: Annotated[
         str, Meta(description="The name of a release's old version, if that is known to have the problem too.")
     ] = ""
-    origin: Origin | UnsetType = UNSET
+    origin: ErrorOrigin | UnsetType = UNSET
 
     @property
     def heading(self) -> str:

@@ -17,7 +17,7 @@ from tests.conftest import ARTICLE
 LOADED_ON_DEMAND = ("stack", "watch", "checks.schema", "checks.release", "checks.statements")
 """The parts that only a stack or a watched URL needs. The other checks also run on a single service."""
 EXPLAINERS = (
-    *("checks.schema.migration_problems", "checks.release.schedules"),
+    *("checks.schema.migration_problems", "checks.release.schedules", "checks.release.steps.changed_code.origins"),
     *("watch.verdict", "watch.outage", "watch.refusals", "watch.url_findings", "watch.version_evidence"),
 )
 """The explainers of those parts, besides each `problems.py`."""

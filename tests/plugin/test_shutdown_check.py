@@ -130,12 +130,12 @@ def test_a_fault_fails_without_a_marker(run, pytester: pytest.Pytester) -> None:
     assert load["problems"][0]["accepted_by"] == ACCEPTED
 
 
-def test_a_pass_says_what_it_did_not_test(run, pytester: pytest.Pytester) -> None:
+def test_the_limits_of_every_stop_are_printed_only_with_v(run, pytester: pytest.Pytester) -> None:
     result = run(UPDATE.format(marker=LIMITED, abandoned=0))
 
     result.assert_outcomes(passed=1)
     verdict = ["*= swarm =*", "PASSED", "* Tested *", "the shutdown of app:2 was graceful for GET /"]
-    result.stdout.fnmatch_lines([*verdict, "not tested: *background work*"], consecutive=True)
+    result.stdout.fnmatch_lines([*verdict, "Report: *"], consecutive=True)
     result.stdout.no_fnmatch_line("note: *")
     assert "longest_request=" in str(summary_of(pytester)["runs"][0]["conclusion"]["notes"])
     assert "longest_request=" in run(UPDATE.format(marker=LIMITED, abandoned=0), "-v").stdout.str()

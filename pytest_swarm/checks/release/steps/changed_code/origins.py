@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.release.observations import Aspect, Example
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.tracebacks import frames_in
 from pytest_swarm.verdict.claims import Harm
-from pytest_swarm.verdict.model import Origin
+from pytest_swarm.verdict.model import ErrorOrigin
 
 _LINES_AROUND = 2
 _MAX_HUNK_LINES = 7
@@ -30,7 +30,7 @@ def errors_of(harm: Harm, audits: Audits) -> Iterator[Example]:
                 yield error
 
 
-def origin_of(harm: Harm, audits: Audits) -> Origin | None:
+def origin_of(harm: Harm, audits: Audits) -> ErrorOrigin | None:
     """Return the innermost frame that the release has changed, or else the innermost one of the project."""
     files = {file.path: file for file in audits.changed_code.files} if audits.changed_code else {}
     frames: list[tuple[str, tuple[str, int]]] = []
@@ -38,8 +38,8 @@ def origin_of(harm: Harm, audits: Audits) -> Origin | None:
     frames += [(line.age, frame) for line in harm.logged for frame in frames_in([line.line], files)]
     for version, (path, line) in frames:
         if version == "new" and path in files and line in files[path].changed_lines:
-            return Origin(path=path, line=line, is_changed=True, hunk=_hunk(files[path], line))
-    return next((Origin(path=path, line=line, is_old=age == "old") for age, (path, line) in frames), None)
+            return ErrorOrigin(path=path, line=line, is_changed=True, hunk=_hunk(files[path], line))
+    return next((ErrorOrigin(path=path, line=line, is_old=age == "old") for age, (path, line) in frames), None)
 
 
 def _hunk(file: TracedFile, line: int) -> tuple[str, ...]:
