@@ -27,7 +27,7 @@ def test_the_help_names_every_option(project: pytest.Pytester) -> None:
 
     assert result.ret == 0
     result.stdout.fnmatch_lines(
-        ["*--swarm-nodes=N*", "*--swarm-managers=N*", "*--swarm-engine=NAME,...*", "*--swarm-report-dir=DIR*"]
+        ["*--swarm-nodes=N*", "*--swarm-engine=NAME,...*", "*--swarm-report-dir=DIR*", "*--swarm-managers=N*"]
     )
 
 
