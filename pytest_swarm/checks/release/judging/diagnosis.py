@@ -11,6 +11,7 @@ from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Exam
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProblem, TaskFailure
+from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.release.judging.causes import as_observed
 from pytest_swarm.checks.release.judging.reasons import Reason, Reasons, unexplained
@@ -69,8 +70,9 @@ class _Groups:
 def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell], reasons: Reasons) -> list[SweepProblem]:
     """Group the failed cells by cause. A suspect cell may be the evidence for a cause."""
     groups = _Groups()
-    firsts = _add_failures(groups, _task_failures(failed), reasons)
     errors = _service_errors(failed, suspect)
+    logged = {cell.example.during: exception_kind(error.line) for cell, error in errors if cell.example.during}
+    firsts = _add_failures(groups, _task_failures(failed), reasons, logged)
     # An error that one version has logged with a failed request has that cause in the other version too.
     explained = {cell.key: firsts[cell.state] for cell, _ in errors if cell.state in firsts}
     for cell, error in errors:
@@ -96,8 +98,10 @@ def service_error(cell: Cell, states: tuple[State, ...]) -> ServiceError:
     )
 
 
-def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], reasons: Reasons) -> dict[State, _Group]:
-    """Add each failure to its group, and return the first group that begins in each state."""
+def _add_failures(
+    groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], reasons: Reasons, logged: Mapping[str, str]
+) -> dict[State, _Group]:
+    """Add each failure to its group, and return the first group that begins in each state. `logged` is by route."""
     firsts: dict[State, _Group] = {}
     by_symptom: dict[tuple[str, int], _Group] = {}
     by_name: dict[tuple[State, str], _Group] = {}
@@ -117,6 +121,8 @@ def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], r
         if is_generated and not found[failure].has_fix:  # no experiment has separated it
             alike = [each for (_, status), each in by_symptom.items() if status == failure.status]
             homes += [each for each in alike if each is firsts.get(first.state)]
+        if failure.route in logged and not first.example.follows:  # another error is another fault
+            homes = [each for each in homes if logged.get(each.failures[0].route) in (None, logged[failure.route])]
         if first.state.is_span and failure.is_denied:
             homes += groups.of_sessions()
         group = group or next(iter(homes), None) or groups.of(found[failure])

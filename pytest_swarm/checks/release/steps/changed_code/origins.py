@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.changed_code import TracedFile
@@ -12,6 +12,7 @@ from pytest_swarm.analysis.tracebacks import frames_in
 from pytest_swarm.verdict.claims import Harm
 from pytest_swarm.verdict.model import ErrorOrigin
 
+_MAX_ORIGINS = 3
 _LINES_AROUND = 2
 _MAX_HUNK_LINES = 7
 
@@ -30,16 +31,22 @@ def errors_of(harm: Harm, audits: Audits) -> Iterator[Example]:
                 yield error
 
 
-def origin_of(harm: Harm, audits: Audits) -> ErrorOrigin | None:
-    """Return the innermost frame that the release has changed, or else the innermost one of the project."""
+def origins_of(harm: Harm, audits: Audits) -> list[ErrorOrigin]:
+    """Return a line for each error, the changed ones first. The old version's count only without others."""
     files = {file.path: file for file in audits.changed_code.files} if audits.changed_code else {}
-    frames: list[tuple[str, tuple[str, int]]] = []
-    frames += [(error.version, frame) for error in errors_of(harm, audits) for frame in error.frames]
-    frames += [(line.age, frame) for line in harm.logged for frame in frames_in([line.line], files)]
-    for version, (path, line) in frames:
-        if version == "new" and path in files and line in files[path].changed_lines:
+    origins = [_origin(error.frames, error.version, files) for error in errors_of(harm, audits) if error.frames]
+    of_quotes = ((frames_in([line.line], files), line.age) for line in harm.logged)
+    origins = origins or [_origin(frames, age, files) for frames, age in of_quotes if frames]
+    origins = [origin for origin in origins if not origin.is_old] or origins
+    return sorted(dict.fromkeys(origins), key=lambda origin: not origin.is_changed)[:_MAX_ORIGINS]
+
+
+def _origin(frames: Sequence[tuple[str, int]], age: str, files: Mapping[str, TracedFile]) -> ErrorOrigin:
+    """Return the innermost frame that the release has changed, or else the innermost one."""
+    for path, line in frames:
+        if age == "new" and path in files and line in files[path].changed_lines:
             return ErrorOrigin(path=path, line=line, is_changed=True, hunk=_hunk(files[path], line))
-    return next((ErrorOrigin(path=path, line=line, is_old=age == "old") for age, (path, line) in frames), None)
+    return ErrorOrigin(path=frames[0][0], line=frames[0][1], is_old=age == "old")
 
 
 def _hunk(file: TracedFile, line: int) -> tuple[str, ...]:

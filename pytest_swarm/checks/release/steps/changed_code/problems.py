@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.release.changed_code import TracedFile
 from pytest_swarm.analysis.budget import NOT_RUN_KEY
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.checks.release.steps.changed_code.origins import errors_of, origin_of
+from pytest_swarm.checks.release.steps.changed_code.origins import errors_of, origins_of
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
@@ -41,17 +41,18 @@ class ChangedCodeExplainer(Explainer):
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
         """A traceback through a changed line says more than that the cause is unknown. It is no fix."""
         for harm in harms:
-            origin = origin_of(harm, run.audits) if harm.kind in _WITHOUT_CAUSE and not harm.fix else None
-            if origin and origin.is_changed:
+            origins = origins_of(harm, run.audits) if harm.kind in _WITHOUT_CAUSE and not harm.fix else []
+            if origins and (origin := origins[0]).is_changed:
                 place = f"{origin.path}:{origin.line}"
                 proof = (harm.claim.source or Source.RESPONSES)("at", str(origin))
                 yield CodeProblem.CHANGED_LINE_FAILS.claim(place, proof).coded_as(harm.claim).about(harm)
 
     def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:
-            draft.origin = origin_of(draft, run.audits)
+            origins = origins_of(draft, run.audits)
+            draft.origin = next(iter(origins), None)
             draft.add("details", *(error.details for error in itertools.islice(errors_of(draft, run.audits), 1)))
-            draft.add("at", str(draft.origin or ""))
+            draft.add("at", *map(str, origins))
 
     def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
         if _not_run(run):

@@ -1,6 +1,7 @@
 """A problem says only what its cells show, and hides only the warnings that belong to it."""
 
 import pytest
+from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.observations import (
     CRASHED,
@@ -109,3 +110,13 @@ def test_a_failure_hides_only_a_related_warning(case):
     others, suspect = (UNRELATED | RELATED)[case]
 
     assert (suspect in audit_from([*others, suspect]).suspects) is (case in UNRELATED)
+
+
+@pytest.mark.parametrize(("during", "quoted"), [("GET /list", ["KeyError: 'total'"]), ("GET /other", []), ("", [])])
+def test_an_error_that_did_not_recur_belongs_to_the_request_that_logged_it(during, quoted):
+    logged = error("web")
+    logged = replace(logged, example=replace(logged.example, during=during))
+
+    (problem,) = audit_from([request(), logged]).problems
+
+    assert [each.line for each in problem.errors] == quoted
