@@ -167,8 +167,8 @@ class Load:
             before: How long a Locust file's users measure the old version before the block begins (default: 4 s).
             sweep: Each task of a Locust file also runs in each state of a stack's release, and writes data there.
                 `False` turns that off.
-            crawl: The sweeps also follow the application's links, call the reads of its OpenAPI document, and submit
-                its forms. Without a Locust file, they start at `path`. `False` turns that off.
+            crawl: The test also follows the application's links, calls the reads of its OpenAPI document, and submits
+                its forms, in twins of the stack. Without a Locust file, it starts at `path`. `False` turns that off.
             exclude_paths: Patterns such as `"/admin/*"` for the paths that `crawl` must not request.
 
         Keyword Args: Where the requests go

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
+import itertools
 import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
@@ -34,8 +36,8 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 from pytest_swarm.stack import copy_specs
 from pytest_swarm.stack.client.versions import CopyFailed, Probe, Version, upstream_at, wait_until_serving
 
-_FIRST_PORT = 20000  # below the ports that swarms and kernels assign
-_PORTS = 9000
+_PORTS = itertools.islice(itertools.cycle(range(20000, 29000)), secrets.randbelow(9000), None)
+"""The ports that copies publish, which are below those that swarms and kernels assign."""
 _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
@@ -120,16 +122,24 @@ class CopiedServices:
         self._suffix = suffix
         self._specs: dict[str, Spec] = {}
         self.ids: dict[str, str] = {}
+        self._published: dict[int, tuple[str, int]] = {}
 
-    def create(
-        self, name: str, original: Service, spec: Spec, ports: Mapping[int, int] | None = None, *, is_full: bool = False
-    ) -> None:
+    def create(self, name: str, original: Service, spec: Spec, *, is_full: bool = False) -> None:
         """Start a copy beside a task of the `original`. One that `is_full` keeps its healthcheck and grace period."""
-        private = copy_spec(spec, self._suffix, node_of(original), STACK_LABELS, ports or {})
+        node_id = node_of(original)
+        targets = original.deployment.publish
+        self._published |= {port: (node_id, next(_PORTS)) for port in targets}
+        ports = {self._published[port][1]: target for port, target in targets.items()}
+        private = copy_spec(spec, self._suffix, node_id, STACK_LABELS, ports)
         if is_full:
             private["TaskTemplate"]["ContainerSpec"] = {**spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
         self._specs[name] = spec
         self.ids[name] = self._cluster.create_service(private)
+
+    def addresses(self) -> dict[int, str]:
+        """Return HOST:PORT on the cluster's network for each port that an original publishes."""
+        nodes = {key: self._cluster.node(name).address for name, key in self._cluster.node_ids().items()}
+        return {port: f"{nodes[node_id]}:{own}" for port, (node_id, own) in self._published.items()}
 
     def task_of(self, name: str) -> ApiObject | None:
         """Return a copy's task, if it has one yet. Raises CopyFailed, with a line of its log, if that has ended."""
@@ -192,10 +202,10 @@ class SwarmCopy:
         self._specs = specs
         self._changed = changed
         self._workload = workload
-        self._port = _FIRST_PORT + secrets.randbelow(_PORTS)
         self.is_reached: bool | None = None
         """The last result of `was_reached`, which outlasts the copy."""
-        self._copies = CopiedServices(cluster, f"copy{self._port}")
+        self._copies = CopiedServices(cluster, f"copy{next(_PORTS)}")
+        self.addresses = self._copies.addresses
         self.ids = self._copies.ids
         """The IDs of the copies, by the name of their service."""
         self.containers: dict[str, TaskContainer] = {}
@@ -203,19 +213,16 @@ class SwarmCopy:
         self._reached: set[str] = set()
         self._withdrawn: set[str] = set()
 
-    @property
+    @functools.cached_property
     def address(self) -> str:
-        """HOST:PORT of the entrance on the cluster's network, once it is ready."""
-        return f"{self.containers[self._entrance.name].node.address}:{self._port}"
+        """HOST:PORT of the entrance on the cluster's network, once it has started."""
+        return self.addresses()[self._workload.port or self._entrance.published_ports[0]]
 
     def start(self) -> None:
         """Create the services, without waiting for them. Raises CopyFailed."""
-        entrance = self._entrance
-        target = entrance.deployment.publish[self._workload.port or entrance.published_ports[0]]
         try:
             for service in self._services:
-                ports = {self._port: target} if service is entrance else {}
-                self._copies.create(service.name, service, self._specs[service.name], ports)
+                self._copies.create(service.name, service, self._specs[service.name])
         except api_errors(DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
@@ -227,7 +234,7 @@ class SwarmCopy:
     def ready(self, probe: Probe, timeout: float) -> Version:
         try:
             self.connect(timeout * self._cluster.limit_factor)
-            host, port = self.containers[self._entrance.name].node.forward(self._port)
+            host, port = self.containers[self._entrance.name].node.forward(int(self.address.rpartition(":")[2]))
             upstream = upstream_at(host, port, self._workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)

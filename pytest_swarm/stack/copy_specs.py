@@ -49,6 +49,14 @@ def nft_script(redirected: Mapping[str, str]) -> str:
     return f"add {table}; delete {table}; {table} {{ chain out {{ type nat hook output priority -110; {rules}}}; }}"
 
 
+def firewall_script(allowed: Iterable[str]) -> str:
+    """Return rules for a copy's network namespace that let it connect only to itself and to these addresses."""
+    accepted = ["oifname lo", "ct direction reply", *(f"ip daddr {address}" for address in allowed)]
+    rules = "".join(f"{match} accept; " for match in accepted) + "meta l4proto tcp reject with tcp reset; reject; "
+    table = "table ip swarm_twin"
+    return f"add {table}; delete {table}; {table} {{ chain out {{ type filter hook output priority 0; {rules}}}; }}"
+
+
 def reached_addresses(nft_listing: str) -> set[str]:
     """Return the copies' addresses to which the rules have redirected a connection."""
     return set(re.findall(r"counter packets [1-9]\d* bytes \d+ dnat to ([\d.]+)", nft_listing))

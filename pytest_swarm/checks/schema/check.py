@@ -28,7 +28,7 @@ class SchemaCheck(Check):
     explainers = (SchemaExplainer(),)
 
     def __init__(self) -> None:
-        self._watch: DatabaseWatch | None = None  # stays None for a service outside a stack
+        self.watch: DatabaseWatch | None = None  # stays None for a service outside a stack
         self.schemas: Schemas | None = None
         """The databases of the stack, as they were found before the load."""
 
@@ -41,22 +41,22 @@ class SchemaCheck(Check):
 
             self.schemas = StackSchemas(load.swarm, namespace)
             self.schemas.read_before()
-            self._watch = DatabaseWatch(self.schemas)
+            self.watch = DatabaseWatch(self.schemas)
         yield
 
     def during_state(self, state: State) -> contextlib.AbstractContextManager[None]:
-        if self._watch is None:
+        if self.watch is None:
             return contextlib.nullcontext()
-        return self._watch.watching_migration(state) if state.is_step else self._watch.counting_table_use()
+        return self.watch.watching_migration(state) if state.is_step else self.watch.counting_table_use()
 
     def on_state(self, release: Release, state: State) -> bool:
         # A reading after the migration would count as the old version's use of the tables.
-        if self._watch is not None and state in _STEP_BEFORE:
-            self._watch.read_rows(_STEP_BEFORE[state])
+        if self.watch is not None and state in _STEP_BEFORE:
+            self.watch.read_rows(_STEP_BEFORE[state])
         return False
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
-        audit = self._watch.compare() if self._watch else None
+        audit = self.watch.compare() if self.watch else None
         if audit is None:
             return ended
         return dataclasses.replace(ended.with_audits(Audits(schema=audit)), has_new_schema=audit.has_changed)
@@ -73,7 +73,7 @@ class SchemaCheck(Check):
         schema = audits.schema
         if schema is None:
             return observed
-        if self._watch and audits.services:
+        if self.watch and audits.services:
             schema = schema.explaining(audits.services.quoted_lines())
         if audits.replay or audits.sweeps:
             schema = schema.explaining(_errors_of_failed_routes(audits))
@@ -81,20 +81,15 @@ class SchemaCheck(Check):
 
     def may_break_old_version(self) -> bool:
         """Whether the migration has made a breaking change, or one of the migrated schemas could not be read."""
-        return self._watch is not None and self._watch.may_break_old_version()
-
-    def expire_rows(self) -> None:
-        """Make the next `row_counts` read the databases."""
-        if self._watch is not None:
-            self._watch.expire_reading()
+        return self.watch is not None and self.watch.may_break_old_version()
 
     def row_counts(self) -> Mapping[str, int]:
         """Return the size of each table that can be counted, by name."""
-        if self._watch is None:
+        if self.watch is None:
             return {}
-        self._watch.read_rows()
-        self._watch.expire_reading()  # the caller compares two results, which must not share a reading
-        return self._watch.row_counts()
+        self.watch.read_rows()
+        self.watch.expire_reading()  # the caller compares two results, which must not share a reading
+        return self.watch.row_counts()
 
 
 def _errors_of_failed_routes(audits: Audits) -> list[str]:

@@ -22,6 +22,7 @@ from pytest_swarm.analysis.audits.release.schema import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.comparison import breaking_changes
+from pytest_swarm.checks.schema.housekeeping import Rerelease, is_housekeeping, is_like
 from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch, first_and_more
 from pytest_swarm.checks.schema.probes import DatabaseProbe, probes_of
 from pytest_swarm.checks.schema.row_counts import Counts
@@ -48,6 +49,8 @@ class DatabaseWatch:
         self._reusable_until = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
+        self.housekeeping: list[VanishedRows] = []
+        """The losses that a control has excused."""
 
     @contextlib.contextmanager
     def watching_migration(self, step: State = State.MIGRATION) -> Iterator[None]:
@@ -126,6 +129,14 @@ class DatabaseWatch:
             rows.update({table: count.rows for (_, table), count in counts.items() if count.rows is not None})
         return dict(rows)
 
+    def may_be_housekeeping(self) -> bool:
+        """Whether a step has lost data without dropping its table or column, which the old version would not do."""
+        return any(not each.is_dropped for each in self._vanished())
+
+    def housekeeping_in(self, control: Rerelease) -> list[VanishedRows]:
+        losses = (each for each in self._vanished() if not each.is_dropped)
+        return [each for each in losses if is_housekeeping(each, self._readings[each.service], control)]
+
     def compare(self) -> SchemaAudit | None:
         """Read the schemas again, and return what has changed since `read_before`; None without a database."""
         if not (self._schemas.before or self._schemas.unread() or self._schemas.other_stores):
@@ -162,6 +173,7 @@ class DatabaseWatch:
             unread_tables=tuple(table for table, use in uses if use.read is False),
             uninserted_tables=tuple(table for table, use in uses if use.lacks_inserts),
             vanished_rows=vanished,
+            housekeeping=tuple(self.housekeeping),
             stranded_rows=tuple(
                 rows for name, readings in sorted(self._readings.items()) for rows in stranded_rows(name, readings)
             ),
@@ -190,7 +202,8 @@ class DatabaseWatch:
         self._reusable_until = time.monotonic() + _FRESH_SECONDS
 
     def _vanished(self) -> tuple[VanishedRows, ...]:
-        return tuple(rows for name, each in sorted(self._readings.items()) for rows in vanished_rows(name, each))
+        found = (rows for name, each in sorted(self._readings.items()) for rows in vanished_rows(name, each))
+        return tuple(rows for rows in found if not any(is_like(rows, excused) for excused in self.housekeeping))
 
     def _locks(self) -> tuple[LockWait, ...]:
         return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))

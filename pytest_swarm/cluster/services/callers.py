@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import functools
 import ipaddress
-from collections.abc import Iterator, Set
+from collections.abc import Iterable, Iterator, Set
 
 from pytest_swarm.analysis.connection_tracking import origins_in, parse_track
 from pytest_swarm.analysis.tool_services import is_dashboard
@@ -60,6 +60,8 @@ class _TaskConnections:
     """The destination of each."""
     connected: Set[str]
     """The clients whose connections are open."""
+    beyond_swarm: Set[int] = frozenset()
+    """The server's port of each connection that has left the swarm's networks, or has come from outside."""
 
 
 class RecentConnections:
@@ -109,6 +111,15 @@ class RecentConnections:
         """Return the ports on which the service's tasks listen. Raises as `callers_of` does."""
         return {port for task in self._tasks_of(service) for port in self._read(task).ports}
 
+    def ports_outside(self, service: Service, others: Iterable[Service]) -> set[int]:
+        """Return the ports that it has used of these services, and of servers outside the swarm. Raises likewise."""
+        addresses = {address for each in others for address in service_addresses(each.inspect(), each.tasks())}
+        ports = set()
+        for own in map(self._read, self._tasks_of(service)):
+            ports |= {port for address, port in own.outbound if address in addresses}
+            ports |= own.beyond_swarm - own.ports - set(service.published_ports)
+        return ports
+
     @functools.cached_property
     def _running(self) -> list[ApiObject]:
         return list(filter(is_running, self._swarm.api.tasks()))
@@ -136,12 +147,16 @@ class RecentConnections:
 def _parse(tables: str, own_addresses: Set[str]) -> _TaskConnections:
     inbound = set()
     outbound = set()
-    for track in filter(None, map(parse_track, tables.splitlines())):
+    beyond = set()
+    for line in tables.splitlines():
+        if (track := parse_track(line)) is None:
+            continue
         if track.client in own_addresses:
             outbound.add((track.asked, track.asked_port))
         elif track.client != track.asked and not ipaddress.ip_address(track.client).is_loopback:
             inbound.add((track.client, track.asked_port))
-    return _TaskConnections(listening_ports(tables), inbound, outbound, set(client_addresses(tables)))
+            beyond |= {track.asked_port} if "[ASSURED]" in line and track.asked not in own_addresses else set()
+    return _TaskConnections(listening_ports(tables), inbound, outbound, set(client_addresses(tables)), beyond)
 
 
 def _is_monitor(task: ApiObject) -> bool:

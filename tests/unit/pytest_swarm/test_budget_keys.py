@@ -355,6 +355,11 @@ def field_that_becomes_null(load):
     return swept(load, respond=on_new({"cents": None}, {"cents": 5}))
 
 
+@fails(responses_changed=1)
+def page_with_another_price(load):
+    return swept(load, app=lambda request: f"It costs {13 if request.state is State.NEW else 12}")
+
+
 @fails(routes_slower=1)
 def long_wait_during_the_update(load):
     return swept(load, slowest_in_update=19)

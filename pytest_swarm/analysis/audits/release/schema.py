@@ -65,6 +65,10 @@ class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the database {service} was not fully checked: {reason}"
     STORE_NOT_READ = Severity.NOTE, "the data in {service} was not read: {kind} is not supported"
+    HOUSEKEEPING = (
+        Severity.NOTE,
+        "the release deletes data of {tables}, as the old version's own migration or start does",
+    )
     TABLE_REWRITTEN = (
         Severity.CAVEAT,
         "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
@@ -236,6 +240,9 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     unread_tables: Annotated[tuple[str, ...], Meta(description="Changed, but never read by the old version.")] = ()
     uninserted_tables: Annotated[tuple[str, ...], Meta(description="Changed, but without an insert by it.")] = ()
     vanished_rows: tuple[VanishedRows, ...] = ()
+    housekeeping: Annotated[
+        tuple[VanishedRows, ...], Meta(description="The losses that the old version's own release has too.")
+    ] = ()
     stranded_rows: tuple[StrandedRows, ...] = ()
     rewritten_values: tuple[RewrittenValues, ...] = ()
     rewritten_tables: tuple[RewrittenTable, ...] = ()
@@ -281,16 +288,18 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         return [Code.LIMIT_REACHED(reason=reason) for reason in self.reached_limits]
 
     def findings(self) -> Sequence[RunFinding]:
+        housekeeping = list(dict.fromkeys(rows.subject for rows in self.housekeeping))
         return [
             *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
             *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
             *(SchemaFinding.STORE_NOT_READ(service=name, kind=kind) for name, kind in self.unread_stores.items()),
             *self._rewrite_findings(),
+            *([SchemaFinding.HOUSEKEEPING(tables=_listed(housekeeping))] if housekeeping else []),
         ]
 
     def _rewrite_findings(self) -> list[RunFinding]:
         # A table that was emptied and filled again has new files too.
-        refilled = {rows.table for rows in self.deleted_rows if rows.gone >= rows.before}
+        refilled = {rows.table for rows in (*self.deleted_rows, *self.housekeeping) if rows.gone >= rows.before}
         tables = list(dict.fromkeys(each.table for each in self.rewritten_tables if each.table not in refilled))
         noun = "tables" if tables[1:] else "table"
         return [SchemaFinding.TABLE_REWRITTEN(tables=f"the {noun} {_listed(tables)}")] if tables else []

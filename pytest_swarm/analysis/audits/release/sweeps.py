@@ -243,6 +243,16 @@ class EarlyFailure(_SweepPart, frozen=True, kw_only=True):
     location: Annotated[str, Meta(description="The file and the line of an exception.")] = ""
 
 
+class ChangedResponses(_SweepPart, frozen=True, kw_only=True):
+    """The routes whose responses differ from the old version's in the same way, with equal data and requests."""
+
+    routes: tuple[str, ...]
+    differences: Annotated[tuple[str, ...], Meta(description="The first ones, with secrets masked.")]
+
+    def __str__(self) -> str:
+        return f"{format_paths(list(self.routes))} {'; '.join(self.differences)}"
+
+
 class SweepAudit(Audit, frozen=True, kw_only=True):
     """The results of running every task of a Locust file in every state of a release."""
 
@@ -251,6 +261,9 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     states: tuple[State, ...] = ()
     untested: Annotated[dict[State, str], Meta(description="Why a state was not swept.")] = field(default_factory=dict)
     generated_routes: Annotated[tuple[str, ...], Meta(description="The links and forms that were judged too.")] = ()
+    changed_responses: Annotated[
+        tuple[ChangedResponses, ...] | None, Meta(description="Absent if no twins were compared.")
+    ] = None
     mixes: dict[State, MixedServices] = field(default_factory=dict)
     tasks: tuple[SweptTask, ...] = ()
     problems: tuple[SweepProblem, ...] = ()

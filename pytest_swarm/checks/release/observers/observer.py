@@ -72,7 +72,7 @@ class SweepObserver(SweepMember):
     def during(self, scene: Scene) -> contextlib.AbstractContextManager[None]:
         """Return a context around the probes of a state, which appends its rows to the stack's table.
 
-        On the stack itself, it excludes the generated requests. In the control, it also excludes the first sweep.
+        In the control, it excludes the first sweep.
         """
         return contextlib.nullcontext()
 

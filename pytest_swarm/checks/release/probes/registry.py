@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pytest_swarm.checks.release.observers.observer import ObservedStack
-from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
 from pytest_swarm.checks.release.probes.locust.revisits import RevisitProbe
 from pytest_swarm.checks.release.probes.locust.tasks import SpanProbe, TaskProbe
@@ -15,9 +14,7 @@ class SweepProbes(NamedTuple):
     tasks: TaskProbe
     spans: SpanProbe
     revisits: RevisitProbe
-    crawl: GeneratedRequests
 
 
 def probes_for(stack: ObservedStack, files: LocustFiles) -> SweepProbes:
-    crawl = GeneratedRequests(files.channel, stack.cluster.confidential, files.responses, files.routes)
-    return SweepProbes(TaskProbe(stack, files), SpanProbe(stack.table, files), RevisitProbe(stack, files), crawl)
+    return SweepProbes(TaskProbe(stack, files), SpanProbe(stack.table, files), RevisitProbe(stack, files))

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import abc
 import contextlib
+from collections.abc import Iterable
 from typing import Protocol
 
 from pytest_swarm.analysis.audits.release.experiments import Investigation
+from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepMember
+from pytest_swarm.checks.release.probes.crawl.twins import Twins
 from pytest_swarm.checks.release.probes.registry import SweepProbes
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
@@ -22,11 +25,17 @@ class SweptRelease(Protocol):
     stack: ObservedStack
     stage: SwarmStage
     probes: SweepProbes
+    twins: Twins
+    scenes: list[Scene]
+    """The mixes that have been swept."""
     investigation: Investigation
     """The results of the experiments, which the causes depend on."""
 
     def sweep(self, scene: Scene) -> None:
         """Run the probes inside the observers, until their cells are decided."""
+
+    def append(self, scene: Scene, rows: Iterable[Row]) -> None:
+        """Add the rows of a state to the table."""
 
     def forget(self, state: State) -> None:
         """Judge neither the responses' shapes nor the jobs and queues of this state any further."""

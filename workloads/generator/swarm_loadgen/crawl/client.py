@@ -11,15 +11,15 @@ import gevent
 import requests
 
 from swarm_loadgen.crawl import addresses
-from swarm_loadgen.crawl.danger import is_dangerous_link
+from swarm_loadgen.crawl.danger import link_ends_session
 from swarm_loadgen.crawl.elements import PageLink
 from swarm_loadgen.reading_limits import MAX_JSON_BYTES
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.sweep.connections import close_connections
+from swarm_loadgen.sweep.messages import TASK_SECONDS
 from swarm_loadgen.user_file.events import headers_of
 
 Recording = Callable[[Mapping[str, Any]], ClientRecord]
-REQUEST_SECONDS = 10.0
 _OF_A_SESSION = re.compile(r"host|user-agent|x-forwarded-.*|.*(auth|[cx]srf|token|key|tenant|session).*", re.IGNORECASE)
 _OF_A_REQUEST = re.compile(r"cookie|content-.*|if-.*|range|accept-encoding|idempotency-key", re.IGNORECASE)
 _MAX_REDIRECTS = 5
@@ -43,19 +43,19 @@ class CrawlClient:
         self.origin = origin
         self._excluded = excluded
         self._record = record
-        self._session = requests.Session()
-        self._session.trust_env = False
-        self._session.cookies.update(cookies)
+        self._cookies = requests.cookies.RequestsCookieJar()
+        self._cookies.update(cookies)
+        self._headers: dict[str, str] = {}
         headers = [headers_of(request) for request in sent]
         for name, value in (pair for own in headers for pair in own.items()):
             is_constant = all(own.get(name) == value for own in headers)
             is_shared = (is_constant or _OF_A_SESSION.fullmatch(name)) and not _OF_A_REQUEST.fullmatch(name)
-            is_own_cookie = name.lower() == "cookie" and not self._session.cookies  # the file writes this header itself
+            is_own_cookie = name.lower() == "cookie" and not self._cookies  # the file writes this header itself
             if is_shared or is_own_cookie:
-                self._session.headers[name] = value
+                self._headers[name] = value
 
     def allows(self, url: str) -> bool:
-        if not addresses.is_same_origin(url, self.origin) or is_dangerous_link(PageLink(url)):
+        if not addresses.is_same_origin(url, self.origin) or link_ends_session(PageLink(url)):
             return False
         return not addresses.matches(addresses.target_of(url), self._excluded)
 
@@ -64,7 +64,7 @@ class CrawlClient:
         response = None
         error = None
         try:
-            with gevent.Timeout(REQUEST_SECONDS * limit_factor, TimeoutError("no complete response in time")):
+            with gevent.Timeout(TASK_SECONDS * limit_factor, TimeoutError("no complete response in time")):
                 response = self._follow(method, url, keywords)
             response.raise_for_status()
         except (OSError, ValueError) as raised:  # the latter for an address that cannot be parsed
@@ -81,13 +81,15 @@ class CrawlClient:
     def _follow(self, method: str, url: str, keywords: Mapping[str, Any]) -> requests.Response:
         history: list[requests.Response] = []
         while True:
-            # FastHttpUser accepts any certificate, and these requests stay in a disposable cluster.
-            with self._session.request(
-                method, url, allow_redirects=False, stream=True, verify=False, **keywords
-            ) as hop:
-                hop._content = _start_of(hop)
-            # Some servers close a connection after an error without saying so, which would fail the next request.
-            close_connections(self._session)
+            # A connection for each request, because some servers close one after an error without saying so.
+            with requests.Session() as session:
+                session.trust_env = False
+                session.cookies = self._cookies
+                session.headers.update(self._headers)
+                session.verify = False  # as for FastHttpUser; these requests stay in a disposable cluster
+                with session.request(method, url, allow_redirects=False, stream=True, **keywords) as hop:
+                    hop._content = _start_of(hop)
+                close_connections(session)
             url = addresses.absolute(url, hop.headers.get("Location", ""))
             # The page after a form is only another link.
             if not (method == "GET" and hop.is_redirect and self.allows(url) and len(history) < _MAX_REDIRECTS):

@@ -1,284 +1,264 @@
-"""Sends the generated requests. Each class of a Locust file gets one further user for them, who runs its tasks once.
+"""Sends the generated requests to one twin, with a user of each class of a Locust file.
 
-The control explores, and keeps what works twice. Each later crawl repeats that, and explores only what is new or gone.
+The control explores. Its requests become the plan, which the crawl of each state repeats in the same order. Only
+counts end an exploration, so its reach does not depend on the machine's speed.
 """
 
 from __future__ import annotations
 
 import dataclasses
-import secrets
+import itertools
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from datetime import date
-from http import HTTPStatus
-from typing import Any, NamedTuple
+from collections.abc import Iterator, Sequence
 
 import gevent
 
-from swarm_loadgen import patterns
-from swarm_loadgen.crawl import addresses, openapi
-from swarm_loadgen.crawl.client import CrawlClient, Recording, Reply
-from swarm_loadgen.crawl.elements import PageLink
+from swarm_loadgen.crawl import openapi
+from swarm_loadgen.crawl.client import Recording, Reply
+from swarm_loadgen.crawl.guest import Guest, SignIn, learn, works
 from swarm_loadgen.crawl.offers import Link, Offers
-from swarm_loadgen.crawl.pages import Form
-from swarm_loadgen.markers import typed_marker
-from swarm_loadgen.record import ANSWERED, DENIALS, ClientRecord
-from swarm_loadgen.sweep.messages import FAILING_SECONDS, Generated, Order
-from swarm_loadgen.user_file.events import url_of
+from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.sweep.messages import SWEEP_SECONDS, Generated, Offer, Order
 
-MAX_REQUESTS = 200
-EXPLORING_SECONDS = 20.0
+MAX_LINKS = 200
+MAX_FORMS = 60
+_DANGEROUS_SHARE = 4
+"""The requests that look dangerous get this fraction of those limits."""
 _URLS_PER_ROUTE = 2
-_PAUSE_SECONDS = 0.001
-
-SignIn = Callable[[], tuple[Any, Sequence[Any]]]
-"""Runs the tasks of a new user. Returns that user, or None, and its successful responses."""
-
-
-class _Stopped(Exception):
-    """Ends a crawl. The message is a note."""
-
-
-class _Sent(NamedTuple):
-    user: _User
-    request: Link | str
-    """A form is its key."""
-    record: ClientRecord
-    is_offered: bool = True
+_AT_ONCE = 4
+_STREAK = 6
+"""So many equal results in a row end the repetitions of a failure. The judge needs no more."""
+_MAX_ATTEMPTS = 20
+_SECONDS = 0.8 * SWEEP_SECONDS
+"""No request begins later, so that the crawl still has a result."""
+_MAX_BODY_BYTES = 200_000
+_TEXT_TYPES = ("text/", "json", "xml")
 
 
-@dataclasses.dataclass(eq=False)
-class _User:
-    sign_in: SignIn
-    client: CrawlClient | None = None
-    starts: list[Link] = dataclasses.field(default_factory=list)
-    """What its tasks have read. The sweeps judge those routes."""
-    values: openapi.KnownValues = dataclasses.field(default_factory=openapi.KnownValues)
-    kept: list[Link | str] = dataclasses.field(default_factory=list)
-    """The links and the forms that have worked in the control."""
-    left_out: set[str] = dataclasses.field(default_factory=set)
-    """The other routes and forms of the control."""
+class _Cut(Exception):
+    """Ends a crawl. The message says why."""
 
 
 class Crawler:
     def __init__(self, sign_ins: Sequence[SignIn], record: Recording) -> None:
-        self._users = [_User(sign_in) for sign_in in sign_ins]
+        self.starts: list[Generated] = []
+        self.offered: list[str] = []
+        """These two are of the latest crawl."""
+        self._sign_ins = sign_ins
         self._record = record
+        self._guests: list[Guest] = []
+        self._first_offers: dict[int, Offers] = {}
 
     def control(self, order: Order) -> tuple[list[Generated], str]:
-        """Return both results of each request that works twice, and a note on any limit."""
-        first = self._run(order, _URLS_PER_ROUTE)
-        self._keep(first)
-        second = self._run(order, 0)
-        self._keep(second)
-        sent = [each for each in (*first.sent, *second.sent) if each.request in each.user.kept]
-        return [Generated(each.record) for each in sent], second.note or first.note
+        """Follow the plan, and explore everything else. Return the results, and a note on any limit."""
+        return self.crawl(dataclasses.replace(order, known=[]))
 
     def crawl(self, order: Order) -> tuple[list[Generated], str]:
-        run = self._run(order, 1)
-        return [Generated(each.record, each.request in each.user.kept, each.is_offered) for each in run.sent], run.note
-
-    def _run(self, order: Order, urls_per_route: int) -> _Crawl:
-        run = _Crawl(order, self._record, urls_per_route)
+        """Follow the plan, and explore only what the order does not know."""
+        deadline = time.monotonic() + _SECONDS * order.limit_factor
+        if order.signs_in:
+            self._guests = []
+        for sign_in in self._sign_ins[len(self._guests) :]:
+            self._guests.append(Guest(sign_in, self._record, order))
+            self._guests[-1].sign_in()
+        fresh = {user: guest.offers_of_writes() for user, guest in enumerate(self._guests) if guest.has_session}
+        self._first_offers = self._first_offers or fresh
+        offers = self._first_offers if order.destroys else fresh
+        crawl = _Crawl(order, self._guests, offers, deadline)
+        self.starts = [] if order.destroys else list(crawl.read_starts())
         try:
-            for user in self._users:
-                run.visit(user)
-        except _Stopped as stop:
-            run.note = str(stop)
-        if run.is_rate_limited:
-            self._users = []
-        return run
-
-    def _keep(self, run: _Crawl) -> None:
-        for user in self._users:
-            user.kept = [each.request for each in run.sent if each.user is user and _works(each.record)]
-            user.left_out |= run.offered.get(user, set())
-            user.left_out -= {_route(request) for request in user.kept}
-        for each in run.sent:
-            if _route(each.request) not in map(_route, each.user.kept) or (each.record.status or 500) >= 500:
-                each.user.left_out.add(_route(each.request))
+            crawl.follow_plan()
+            if order.known is not None:
+                crawl.explore()
+        except _Cut as cut:
+            crawl.note = str(cut)
+        self.offered = sorted({name for own in offers.values() for name in (*own.urls, *own.forms)})
+        return crawl.sent, crawl.note
 
 
 class _Crawl:
-    """One pass of all users. A route is explored until `urls_per_route` of its URLs have worked for any of them."""
+    """One pass of all users, who are known by their numbers."""
 
-    _user: _User  # these are set by `visit`
-    _client: CrawlClient
-    _offers: Offers
-
-    def __init__(self, order: Order, record: Recording, urls_per_route: int) -> None:
-        self.sent: list[_Sent] = []
-        self.offered: dict[_User, set[str]] = {}
+    def __init__(self, order: Order, guests: Sequence[Guest], offers: dict[int, Offers], deadline: float) -> None:
+        self.sent: list[Generated] = []
         self.note = ""
-        self.is_rate_limited = False
         self._order = order
-        self._record = record
-        self._urls_per_route = urls_per_route
-        self._served = Counter[str]()
-        self._seconds = 0.0
-        self._explored: list[float] = []
-        """The durations of the requests that the control has not kept."""
+        self._guests = guests
+        self._offers = offers
+        self._deadline = deadline
+        self._served = Counter({link.route: _URLS_PER_ROUTE for guest in guests for link in guest.starts})
+        self._done = {*self._served, *(order.known or ())}
+        """The routes and the forms that need no further exploration."""
+        self._taken = {offer.url for offer in order.plan if not offer.is_form}
+        self._streak = 1 if order.is_control else _STREAK  # the control judges nothing
+        self._batches = itertools.count(len(order.plan))
 
-    def visit(self, user: _User) -> None:
-        self._user = user
-        self.offered[user] = set()
-        is_first = user.client is None
-        if not (self._resume() or self._sign_in()):
-            return
-        try:
-            for link in (request for request in user.kept if isinstance(request, Link)):
-                self._read(link)
-            if is_first:
-                self._try_usual_places()
-            # Lists come first, because they have the ids for the other operations.
-            for guesses in (False, False, False, True):
-                self._offers.add_operations(guesses=guesses)
-                for link in self._unexplored():
-                    self._read(link)
-        finally:
-            links = self._offers.links
-            self.offered[user].update(link.route for link in links.values())
-            for index, each in enumerate(self.sent):
-                if each.user is user and isinstance(each.request, Link):
-                    self.sent[index] = each._replace(is_offered=each.request.url in links)
+    def read_starts(self) -> Iterator[Generated]:
+        for user in self._offers:
+            for url, route, _ in self._guests[user].starts:
+                yield self._noted(Offer(user, 0, route, url), [self._guests[user].read(url, route)])
 
-    def _resume(self) -> bool:
-        """Return whether the user's session still works."""
-        if self._user.client is None:
-            return False
-        self._begin(self._user.client)
-        replies = self._read_starts()
-        if any(_is_denied(reply.record) for reply in replies):
-            return False
-        for reply in replies:
-            self._learn(reply)
-        return True
+    def follow_plan(self) -> None:
+        for (user, _), batch in itertools.groupby(self._order.plan, lambda offer: (offer.user, offer.batch)):
+            if user in self._offers:
+                self._send(self._as_offered(self._offers[user], list(batch)))
+            elif not self._order.is_control:  # the control goes on without that user
+                raise _Cut("a user of the Locust file did not start")
 
-    def _sign_in(self) -> bool:
-        user = self._user
-        own, responses = user.sign_in()
-        if own is None:
-            self.note = "the links and forms of a user class were not followed, because its further user did not start"
-        origin = addresses.absolute(str(getattr(own, "host", "")), "/").rstrip("/")
-        responses = [each for each in responses if addresses.is_same_origin(url_of(each.request), origin)]
-        if not responses:
-            return False
-        client = getattr(own, "client", None)
-        cookies = getattr(client, "cookiejar", None) or getattr(client, "cookies", None) or {}
-        sent = [response.request for response in responses]
-        user.client = CrawlClient(origin, cookies, sent, self._order.excluded, self._record)
-        self._begin(user.client)
-        reads = (Link.of(url_of(request)) for request in sent if request.method == "GET")
-        starts = {link.route: link for link in reads if addresses.page_address(link.url, origin)}
-        user.starts = [link for link in starts.values() if user.client.allows(link.url)]
-        for response in (response for response in responses if response.request.method != "GET"):
-            media_type = str(response.headers.get("Content-Type"))
-            self._offers.learn(url_of(response.request), media_type, response.content or b"", date.today())
-        replies = self._read_starts()
-        user.starts = [link for link, reply in zip(user.starts, replies, strict=True) if _works(reply.record)]
-        for reply in replies:
-            self._learn(reply)
-        return True
+    def explore(self) -> None:
+        """Reads come first, because a form may lock the account. Each user gets its share of what remains."""
+        share = self._order.limit_factor / (_DANGEROUS_SHARE if self._order.destroys else 1)
+        links = int(MAX_LINKS * share)
+        forms = 0 if self._order.only_reads else int(MAX_FORMS * share)
+        users = list(self._offers)
+        if len(users) < len(self._guests):
+            self.note = "the links and forms of a user class were not followed, because its user did not start"
+        for user in users if self._order.is_control and not self._order.destroys else ():
+            self._try_usual_places(user)
+        for reserve in (forms // 3, 0):  # for the pages of what the forms create
+            for position, user in enumerate(users):
+                links -= self._read_links(user, (links - reserve) // (len(users) - position))
+            for position, user in enumerate(users):
+                forms -= self._submit_forms(user, forms // (len(users) - position))
+        if left := {route for user in users for route in self._unexplored(user)}:
+            self.note = f"{len(left)} further routes were not explored; --swarm-limit-factor raises that limit"
 
-    def _begin(self, client: CrawlClient) -> None:
-        self._client = client
-        self._offers = Offers(client.origin, self._user.values, lambda: gevent.sleep(_PAUSE_SECONDS))
+    def _unexplored(self, user: int) -> Iterator[str]:
+        served = {route.partition(" ")[0] for route in self._served}
+        while link := self._next_link(user):
+            yield from () if link.path in served else [link.path]
+        yield from self._next_forms(user)
 
-    def _read_starts(self) -> list[Reply]:
-        self._served.update({link.route: _URLS_PER_ROUTE for link in self._user.starts})
-        return [self._send("GET", link.url, link.route) for link in self._user.starts]
+    def _as_offered(self, offers: Offers, batch: list[Offer]) -> list[Offer]:
+        """A record may have a random id, so another URL of its route stands in for one that nothing offers."""
+        if offers.document and any(offer.url not in offers.links for offer in batch):
+            offers.add_operations(guesses=False)
+        for index, offer in enumerate(batch):
+            if offer.url in offers.links or offer.is_lead:
+                continue
+            if offer.is_form:
+                url = offers.forms[offer.route].page if offer.route in offers.forms else offer.url
+            else:
+                url = next((url for url in offers.urls.get(offer.route, ()) if url not in self._taken), offer.url)
+                self._taken.add(url)
+            batch[index] = offer._replace(url=url)
+        return batch
 
-    def _try_usual_places(self) -> None:
+    def _try_usual_places(self, user: int) -> None:
         """Some applications respond to any path, so a guess counts only if it is data that offers something."""
-        offers = self._offers
-        offers.add([PageLink(f"{self._client.origin}/")])
-        folders = openapi.folders_of(link.url for link in self._user.starts)
+        guest = self._guests[user]
+        offers = self._offers[user]
+        folders = openapi.folders_of(link.url for link in guest.starts)
         documents = [folder + name for name in openapi.DOCUMENTS for folder in folders]
         for path in (*folders[1:], "/sitemap.xml", *documents):
-            link = Link.of(self._client.origin + path)
-            if (offers.document and path in documents) or not (self._client.allows(link.url) and self._may_explore()):
+            link = Link.of(guest.client.origin + path)
+            if (offers.document and path in documents) or not guest.client.allows(link.url):
                 continue
-            reply = self._send("GET", *link)
+            reply = guest.read(link.url, link.route)
             before = len(offers.links), offers.document
-            if _works(reply.record) and "html" not in reply.media_type:
-                self._learn(reply, submits=False)
+            if "html" not in reply.media_type:
+                learn(offers, reply)
             if (len(offers.links), offers.document) != before:
-                self._note(link, reply)
+                self.sent.append(self._noted(Offer(user, next(self._batches), link.route, link.url), [reply]))
 
-    def _unexplored(self) -> Iterator[Link]:
-        while True:
-            done = {route for route, count in self._served.items() if count >= self._urls_per_route}
-            link = self._offers.take(done | self._user.left_out)
-            if link is None or not self._may_explore():
-                return
-            if self._client.allows(link.url):
-                yield link
+    def _read_links(self, user: int, limit: int) -> int:
+        """Return the number of requests."""
+        offers = self._offers[user]
+        count = 0
+        # Lists come first, because they have the ids for the other operations.
+        for guesses in (False, False, False, True):
+            offers.add_operations(guesses=guesses)
+            while batch := self._next_batch(user, min(_AT_ONCE, limit - count)):
+                self._send(batch)
+                count += len(batch)
+        return count
 
-    def _may_explore(self) -> bool:
-        requests = MAX_REQUESTS * self._order.limit_factor
-        seconds = EXPLORING_SECONDS * self._order.limit_factor
-        has_room = len(self._explored) < requests and sum(self._explored) < seconds
-        if self._urls_per_route and not has_room:
-            self.note = f"further links were not followed after {requests} requests or {seconds:g} s"
-        return has_room and bool(self._urls_per_route)
+    def _next_batch(self, user: int, size: int) -> list[Offer]:
+        number = next(self._batches)
+        batch: list[Offer] = []
+        while len(batch) < (min(size, 1) if self._order.destroys else size) and (link := self._next_link(user)):
+            batch.append(Offer(user, number, link.route, link.url))
+            self._offers[user].note_request(link)
+            if self._served[link.route] + sum(offer.route == link.route for offer in batch) >= _URLS_PER_ROUTE:
+                break
+        return batch
 
-    def _read(self, link: Link) -> None:
-        self._note(link, self._send("GET", link.url, link.route))
+    def _next_link(self, user: int) -> Link | None:
+        while link := self._offers[user].take(self._done, dangerous=self._order.destroys):
+            if self._guests[user].client.allows(link.url):
+                return link
+        return None
 
-    def _note(self, request: Link | str, reply: Reply) -> None:
-        self.sent.append(_Sent(self._user, request, reply.record))
-        self._explored += [] if request in self._user.kept else [reply.record.seconds]
-        if isinstance(request, Link):
-            self._offers.note_request(request)
-        if _works(reply.record):
-            self._served[_route(request)] += 1
-            self._learn(reply, submits=isinstance(request, Link))
+    def _submit_forms(self, user: int, limit: int) -> int:
+        """Return the number of forms."""
+        keys = list(itertools.islice(self._next_forms(user), limit))
+        for key in keys:
+            self._done.add(key)
+            self._send([Offer(user, next(self._batches), key, self._offers[user].forms[key].page, is_form=True)])
+        return len(keys)
 
-    def _learn(self, reply: Reply, *, submits: bool = True) -> None:
-        """Submit the forms of a page at once, while their tokens are valid."""
-        forms = self._offers.learn(reply.url, reply.media_type, reply.body, date.today())
-        if reply.record.status in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER):
-            self._offers.add([PageLink(reply.url)])
-        user = self._user
-        for form in forms if submits and _works(reply.record) else ():
-            if form.key in self.offered[user] or not self._client.allows(form.target):
-                continue
-            self.offered[user].add(form.key)
-            is_new = form.key not in user.left_out and not self._served[form.key]
-            if form.key in user.kept or (is_new and self._may_explore()):
-                self._note(form.key, self._submit(form))
+    def _next_forms(self, user: int) -> Iterator[str]:
+        for key, form in self._offers[user].forms.items():
+            is_due = key not in self._done and form.is_dangerous == self._order.destroys
+            if is_due and self._guests[user].client.allows(form.target):
+                yield key
 
-    def _submit(self, form: Form) -> Reply:
-        body, media_type = form.encoded(typed_marker(secrets.choice), date.today())
-        headers = {"Referer": form.page, "Origin": self._client.origin, "Content-Type": media_type}
-        return self._send("POST", form.target, form.key, headers=headers, data=body)
+    def _send(self, batch: Sequence[Offer]) -> None:
+        """Send these at once. Then repeat the failed ones alone, before later requests change the data."""
+        guest = self._guests[batch[0].user]
+        self._require_time()
+        # A suspect follows the others, as its repetitions did.
+        running = {offer: gevent.spawn(guest.send, offer) for offer in batch if not offer.repetitions}
+        gevent.joinall(list(running.values()))
+        first = [running[offer].get() if offer in running else guest.send(offer) for offer in batch]
+        refused = [reply.record for reply in first if reply and not works(reply.record)]
+        has_recovered = any(map(guest.recover, refused))
+        if guest.is_rate_limited:
+            raise _Cut("the application limits the rate of requests for too long")
+        for offer, reply in zip(batch, first, strict=True):
+            is_resent = has_recovered and not (reply and works(reply.record))
+            replies = self._repeated(guest, offer, guest.send(offer) if is_resent else reply)
+            # The concurrency itself may cause a failure, as when SQLite is locked.
+            results = [works(each.record) for each in replies]
+            is_due_to_batch = len(batch) > 1 and results == [False, *[True] * self._streak]
+            self.sent.append(self._noted(offer, replies[1:] if is_due_to_batch else replies))
 
-    def _send(self, method: str, url: str, route: str, **keywords: Any) -> Reply:
-        factor = self._order.limit_factor
-        if self._seconds > FAILING_SECONDS * factor:
-            raise _Stopped(f"some generated requests were left out after {FAILING_SECONDS * factor:g} s")
-        began = time.monotonic()
-        reply = self._client.send(method, url, route, factor, **keywords)
-        self._seconds += time.monotonic() - began
-        if reply.record.status == HTTPStatus.TOO_MANY_REQUESTS:
-            # If the limit is not only that of this route, it may reject the load too.
-            checks = [self._client.send("GET", *link, factor).record.status for link in self._user.starts[:1]]
-            if checks in ([], [HTTPStatus.TOO_MANY_REQUESTS]):
-                self.is_rate_limited = True
-                raise _Stopped("no further request was generated, because the application limits their rate")
-        return reply
+    def _repeated(self, guest: Guest, offer: Offer, reply: Reply | None) -> list[Reply]:
+        replies: list[Reply] = []
+        failures: list[bool] = []
+        streak = self._streak
+        while reply is not None:
+            replies.append(reply)
+            failures.append(self._is_failure(offer, reply.record))
+            is_settled = not failures[0] or failures[1:][-streak:] in ([True] * streak, [False] * streak)
+            if len(replies) > offer.repetitions and (is_settled or len(replies) >= _MAX_ATTEMPTS):
+                break
+            self._require_time()
+            reply = guest.send(offer)
+        return replies
 
+    def _is_failure(self, offer: Offer, record: ClientRecord) -> bool:
+        """Whether a result is worth repeating. The plugin judges it."""
+        is_crash = (record.status or 500) >= 500 or bool(record.shape and record.shape.failure and offer.works)
+        if not offer.works:
+            return is_crash and bool(record.status) and len(self.sent) >= len(self._order.plan)
+        return is_crash or not (offer.is_form or works(record))
 
-def _route(request: Link | str) -> str:
-    return request.route if isinstance(request, Link) else request
+    def _noted(self, offer: Offer, replies: Sequence[Reply]) -> Generated:
+        """Learn from the responses to a request, and return its result."""
+        offers = self._offers[offer.user]
+        is_text = replies and any(kind in replies[0].media_type for kind in _TEXT_TYPES)
+        body = replies[0].body[:_MAX_BODY_BYTES] if is_text and self._order.keeps_bodies and not offer.is_form else b""
+        is_offered = offer.is_form or offer.url in offers.links
+        for reply in [each for each in replies if works(each.record)][:1]:
+            learn(offers, reply)
+            self._served[offer.route] += 1
+            if self._served[offer.route] >= _URLS_PER_ROUTE:
+                self._done.add(offer.route)
+        records = [each.record for each in replies]
+        return Generated(offer, records, any(map(works, records[:1])), is_offered, body.decode(errors="replace"))
 
-
-def _is_denied(record: ClientRecord) -> bool:
-    location = record.shape.location if record.shape else ""
-    return record.status in DENIALS or patterns.LOGIN in patterns.classify_location(location)
-
-
-def _works(record: ClientRecord) -> bool:
-    is_good = record.request_class == ANSWERED and (record.status or 0) < HTTPStatus.BAD_REQUEST
-    return is_good and not _is_denied(record)
+    def _require_time(self) -> None:
+        if time.monotonic() > self._deadline:
+            raise _Cut(f"the generated requests took over {_SECONDS * self._order.limit_factor:g} s")

@@ -1,4 +1,7 @@
-"""Decides what a generated request must not do: log out, delete something, or lock itself out. Pure."""
+"""Decides which links and controls look dangerous, and which of those may end the session. Pure.
+
+A real site gets neither. A twin gets the merely dangerous ones too, after all others.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +11,18 @@ from urllib.parse import urlsplit
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.crawl.addresses import target_of
 from swarm_loadgen.crawl.elements import PageControl, PageLink
-from swarm_loadgen.crawl.words import DESTRUCTIVE, phrases, words
+from swarm_loadgen.crawl.words import DESTRUCTIVE, SIGNS_OUT, phrases, words
 
-_ACCESS = phrases(
+_CREDENTIALS = phrases(
     r"password|passwd|2 ?fa|mfa|t?otp|two factor|webauthn|passkeys?|sudo|permissions?|roles?|transfer|regenerate|rotate"
     r"|(?:change|update|set|primary) (?:e ?mail|user ?name)|(?:accounts?|user|profile|settings|me) e ?mails?"
-    r"|sign ?up|register|lock|block|unpublish|archive|clear|reset|lang|language|locale|english"
+    r"|sign ?up|register|lock|block|lang|language|locale|english"
 )
+_ACCESS = phrases(rf"{_CREDENTIALS.pattern}|unpublish|archive|clear|reset")
 """Topics whose pages may be read, but not changed. After a change of language, labels would no longer warn."""
+_OF_AN_ACCOUNT = phrases(
+    r"(?:account|user|profile|session|token|key|group|team|member|organi[sz]ation|tenant|workspace)s?|me|auth"
+)
 _WARNING_STYLE = phrases("danger|destructive")
 _SETS_LANGUAGE = re.compile(r"[/?&](?:set_?|_)?(?:lang|language|locale|hl)[/=][a-z]{2,3}(?![a-z])", re.IGNORECASE)
 
@@ -44,6 +51,20 @@ def is_dangerous_control(control: PageControl, page_url: str) -> bool:
     if control.fields and control.method != "GET" and not control.target and is_dangerous_text(page):
         return True
     return _asks_for_own_password(control, page)
+
+
+def link_ends_session(link: PageLink) -> bool:
+    return bool(_SETS_LANGUAGE.search(link.url)) or _signs_out(words(link.label, link.hints, target_of(link.url)))
+
+
+def form_ends_session(control: PageControl, page_url: str, operation: str) -> bool:
+    """`operation` has the words of the form's target, and of the hidden fields that name what it does."""
+    text = f"{words(control.label, control.hints)} {operation}"
+    return _signs_out(text) or bool(_CREDENTIALS.search(text)) or _asks_for_own_password(control, route_words(page_url))
+
+
+def _signs_out(text: str) -> bool:
+    return bool(SIGNS_OUT.search(text) or (DESTRUCTIVE.search(text) and _OF_AN_ACCOUNT.search(text)))
 
 
 def route_words(url: str) -> str:

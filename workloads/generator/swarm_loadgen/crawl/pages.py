@@ -13,10 +13,10 @@ from urllib.parse import urlencode
 from urllib3 import encode_multipart_formdata
 
 from swarm_loadgen.crawl.addresses import absolute, route_of, without_ids
-from swarm_loadgen.crawl.danger import is_dangerous_control, is_dangerous_operation
+from swarm_loadgen.crawl.danger import form_ends_session, is_dangerous_control, is_dangerous_operation
 from swarm_loadgen.crawl.elements import FormField, PageControl, PageLink
 from swarm_loadgen.crawl.values import entries
-from swarm_loadgen.crawl.words import operation_words, phrases, words
+from swarm_loadgen.crawl.words import operation_words
 from swarm_loadgen.markup import Tag, tags_of
 
 _IN_TEXT = re.compile(r"""https?://[\w.:-]+/[\w/.?=&%~-]*(?<!\.)|(?<=["'])/\w[\w/.?=&%~-]*(?=["'])""")
@@ -27,8 +27,6 @@ _CONTROLS = ("input", "button", "select", "textarea")
 _SUBMITTERS = ("submit", "image")
 _NEWLINE = re.compile(r"\r\n?|\n")
 _OPTION_WORD = re.compile(r"\S+", re.ASCII)
-_ENDS_A_RECORD = phrases("cancel|close|reject|decline|void|discard")
-"""The load may still need that record."""
 _MAX_TAGS_OF_LABEL = 12
 
 
@@ -56,14 +54,19 @@ class Form:
     @property
     def key(self) -> str:
         """Identifies the form in any row of a list, and in a version with other visible fields."""
-        return " ".join([route_of(self.target), *sorted({without_ids(name) for name, _ in self.fixed})])
+        return " ".join([route_of(self.target), "POST", *sorted({without_ids(name) for name, _ in self.fixed})])
 
     @property
     def is_dangerous(self) -> bool:
-        operation = operation_words(self.control.method, route_of(self.target), urlencode(self.fixed))
-        if _ENDS_A_RECORD.search(f"{operation} {words(self.control.label)}"):
-            return True
-        return is_dangerous_operation(operation, is_write=True) or is_dangerous_control(self.control, self.page)
+        return is_dangerous_operation(self._operation, is_write=True) or is_dangerous_control(self.control, self.page)
+
+    @property
+    def ends_session(self) -> bool:
+        return form_ends_session(self.control, self.page, self._operation)
+
+    @property
+    def _operation(self) -> str:
+        return operation_words(self.control.method, route_of(self.target), urlencode(self.fixed))
 
     def filled(self, marker: str, today: date) -> list[tuple[str, str]]:
         """Return what to submit. A form that edits something gets only what it requires, so settings stay valid."""

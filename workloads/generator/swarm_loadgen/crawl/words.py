@@ -1,6 +1,6 @@
-"""The one rule for requests that log out or destroy something: no generated request does that. Pure.
+"""The words of requests that log out or destroy something. Pure.
 
-A list of words cannot be complete. It only keeps a test stack usable.
+A list of words cannot be complete. It only keeps a session, or a site that has no twin, usable.
 """
 
 from __future__ import annotations
@@ -14,11 +14,14 @@ def phrases(pattern: str) -> re.Pattern[str]:
     return re.compile(rf"\b(?:{pattern})\b")
 
 
+SIGNS_OUT = phrases(
+    r"(?:log|sign) ?(?:me )?(?:out|off)|exit|end session|leave|uninstall|shut ?down|restart|reboot|impersonate|hijack"
+    r"|(?:close|cancel) (?:my |your )?account|accounts? (?:close|cancel)"
+    r"|abmelden|déconnexion|cerrar sesión|sair|выйти|退出"
+)
 DESTRUCTIVE = phrases(
-    r"(?:log|sign) ?(?:me )?(?:out|off)|exit|end session|delete\w{0,8}(?<!deleted)|del|remove|destroy|purge|erase|wipe"
-    r"|trash|revoke|deactivate|disable|suspend|ban|leave|terminate|uninstall|shut ?down|restart|reboot|impersonate"
-    r"|hijack|refund|unsubscribe|(?:close|cancel) (?:my |your )?account|accounts? (?:close|cancel)"
-    r"|abmelden|löschen|déconnexion|supprimer|cerrar sesión|eliminar|borrar|excluir|sair|выйти|удалить|退出|删除"
+    rf"{SIGNS_OUT.pattern}|delete\w{{0,8}}(?<!deleted)|del|remove|destroy|purge|erase|wipe|trash|revoke|deactivate"
+    r"|disable|suspend|ban|terminate|refund|unsubscribe|löschen|supprimer|eliminar|borrar|excluir|удалить|删除"
 )
 _OPERATION = re.compile(
     r"""(?:^|[&"])(?:_?method|_?action|op|do|cmd|intent|operationName)(?:=|"\s*:\s*"|"\r\n\r\n)([\w.-]+)"""

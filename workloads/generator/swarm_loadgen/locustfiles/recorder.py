@@ -19,19 +19,20 @@ from locust.runners import Runner
 from swarm_loadgen import locustfiles, patches
 from swarm_loadgen.config import REQUESTS_FILE, UserLocustfile
 from swarm_loadgen.control import ControlProbe
+from swarm_loadgen.crawl.leads import Leads
 from swarm_loadgen.http_client import Settings
-from swarm_loadgen.record import ANSWERED
+from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.record_files import FLUSH_SECONDS
 from swarm_loadgen.sweep.context import current_sweep
 from swarm_loadgen.sweep.sweeper import Sweeper
 from swarm_loadgen.user_file.connections import UserConnections
-from swarm_loadgen.user_file.events import record_of_event
+from swarm_loadgen.user_file.events import record_of_event, url_of
 from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
 from swarm_loadgen.user_file.locust_reports import LocustReports
 from swarm_loadgen.user_file.nodes import Nodes
 from swarm_loadgen.user_file.options import control_options, hold_last_stage
 from swarm_loadgen.user_file.pytest_style import collect_users
-from swarm_loadgen.user_file.reads import Reads
+from swarm_loadgen.user_file.reads import Reads, is_good_read
 from swarm_loadgen.user_file.report_files import ReportFiles, send_report
 from swarm_loadgen.user_file.request_defaults import apply_request_defaults
 from swarm_loadgen.user_file.routing import redirect_connections
@@ -58,6 +59,7 @@ class Recorder:
         self.users = Users(self._runner)
         self.errors = TaskErrors(locustfiles.USER_FILE)
         self._reads = Reads(site)
+        self.leads = Leads()
         role = locustfiles.ROLE
         self._role = role
         self._records = role.open_records(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
@@ -84,7 +86,14 @@ class Recorder:
         # Only the shutdown check of a local cluster needs the credentials.
         if _load().ports.is_isolated:
             self._reads.on_response(record, event.get("response"))
+            self._note_lead(record, event.get("response"))
         self._records.write(self._connections.complete(record))
+
+    def _note_lead(self, record: ClientRecord, response: Any) -> None:
+        greenlet = gevent.getcurrent()
+        is_json = is_good_read(record) and record.shape and "json" in record.shape.media_type
+        if is_json and greenlet in self._runner.user_greenlets and hasattr(response, "request"):
+            self.leads.learn(type(greenlet.args[0]).__name__, url_of(response.request), response.content or b"")
 
     def on_stopping(self, **_: Any) -> None:
         self._greenlets.append(gevent.spawn(self.users.end_after, locustfiles.CONFIG.read_timeout))
@@ -191,7 +200,7 @@ def start(environment: Environment, **_: Any) -> None:
     environment.events.test_stopping.add_listener(recorder.on_stopping)  # type: ignore[no-untyped-call]
     environment.events.test_stop.add_listener(recorder.on_stop)  # type: ignore[no-untyped-call]
     if locustfiles.ROLE.writes_results and not _load().only_sweeps:
-        sweeper = Sweeper(environment, locustfiles.CONFIG)
+        sweeper = Sweeper(environment, locustfiles.CONFIG, recorder.leads)
         patches.listen_first(environment.events.test_stop, functools.partial(recorder.wait_for_sweeps, sweeper))
         gevent.spawn(sweeper.serve)
 
@@ -199,7 +208,7 @@ def start(environment: Environment, **_: Any) -> None:
 def sweep_without_load(environment: Environment, **_: Any) -> None:
     """Locust would start its users after this listener."""
     if _load().only_sweeps:
-        Sweeper(environment, locustfiles.CONFIG).serve()
+        Sweeper(environment, locustfiles.CONFIG, Leads()).serve()
         os._exit(0)
 
 

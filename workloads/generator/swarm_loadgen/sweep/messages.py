@@ -5,8 +5,10 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Collection, Mapping, Sequence
+from http import HTTPStatus
+from typing import NamedTuple
 
-from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.user_file.reports import TaskError
 
 ORDER_FILE = "sweep-order.json"
@@ -19,6 +21,25 @@ SWEEP_SECONDS = 300.0
 """The users of a sweep run side by side. If they need longer, the sweep has no result."""
 FAILING_SECONDS = 60.0
 """A user gives up once the tasks that used to work have failed for this long in one sweep. So do the revisits."""
+
+
+class Offer(NamedTuple):
+    """One generated request, as a crawl has chosen it."""
+
+    user: int
+    batch: int
+    """Neighbours with one number are sent at once."""
+    route: str
+    """Of a form, its key."""
+    url: str
+    """Unmasked. Of a form, that of its page."""
+    is_form: bool = False
+    is_lead: bool = False
+    """Whether its URL is sent as it is, also if nothing offers it."""
+    works: bool = False
+    """Whether it has worked in the control. If it fails now, it is repeated."""
+    repetitions: int = 0
+    """How often it is repeated anyway."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,10 +58,21 @@ class Order:
     only_assets: bool = False
     """Whether only those assets are kept."""
     is_control: bool = False
-    """The first such sweep divides each large class among several users, and the next undoes that where it matters."""
+    """The first such sweep divides each large class among several users, and the next undoes that where it matters.
+    Such a crawl explores everything."""
     revisits: bool = False
     crawls: bool = False
-    """Whether to send the generated requests instead, except to the `excluded` paths."""
+    """Whether to send the generated requests of the `plan` instead, except to the `excluded` paths."""
+    plan: Sequence[Offer] = ()
+    known: Sequence[str] | None = None
+    """If it is set, the crawl then explores all other routes and forms."""
+    signs_in: bool = False
+    """Whether new users run the tasks first, as for the first crawl."""
+    only_reads: bool = False
+    """Whether it explores no forms."""
+    keeps_bodies: bool = False
+    destroys: bool = False
+    """Whether it continues the first crawl with the requests that look dangerous."""
     excluded: Sequence[str] = ()
     target: str = ""
     """HOST:PORT of a copy that receives the entrance's requests."""
@@ -62,6 +94,11 @@ class Order:
     def to_json(self) -> str:
         return json.dumps(vars(self))
 
+    @classmethod
+    def from_json(cls, text: str) -> Order:
+        fields = json.loads(text)
+        return cls(**{**fields, "plan": [Offer(*offer) for offer in fields["plan"]]})
+
 
 @dataclasses.dataclass
 class Step:
@@ -74,7 +111,7 @@ class Step:
     is_cut: bool = False
     """Whether it reached its time limit."""
     lacks_login: bool = False
-    """Whether its user's `on_start` sent nothing, unlike an earlier user's: the file may have run out of accounts."""
+    """Whether the file had no account for its user. After a user's start, it shares a session of the load."""
     may_need_sleeps: bool = False
     """Whether it failed only after a shortened sleep. The task then runs again with its own."""
     began: float = 0.0
@@ -104,11 +141,20 @@ class Revisit:
 class Generated:
     """A request for a link or an OpenAPI read, or a submitted form."""
 
-    record: ClientRecord
-    is_of_control: bool = True
-    """Whether the same request has worked in the control."""
+    offer: Offer
+    records: Sequence[ClientRecord]
+    """One for each attempt. A form that its page no longer has is not sent."""
+    has_worked: bool
+    """Whether the first was a success."""
     is_offered: bool = True
     """Whether a response of this crawl has led to it."""
+    body: str = dataclasses.field(default="", repr=False)
+    """The unmasked start of the first response, if that is text."""
+
+    @property
+    def record(self) -> ClientRecord:
+        """That of the first attempt."""
+        return self.records[0]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -124,6 +170,13 @@ class Result:
     steps: Sequence[Step] = ()
     revisits: Sequence[Revisit] = ()
     generated: Sequence[Generated] = ()
+    """One for each request of the plan, unless a limit has cut that, and then those that were explored."""
+    starts: Sequence[Generated] = ()
+    """The reads of the Locust tasks, with which a crawl begins."""
+    leads: Sequence[Offer] = dataclasses.field(default=(), repr=False)
+    """After the load, its reads that a crawl should begin with."""
+    offered: Sequence[str] = ()
+    """All routes and forms that the crawl has seen."""
     secrets: Sequence[str] = dataclasses.field(default=(), repr=False)
     """The secrets that the users have sent, which a service may log."""
 
@@ -136,12 +189,28 @@ class Result:
         for step in fields["steps"]:
             step["records"] = [ClientRecord.from_json(record) for record in step["records"]]
             step["error"] = step["error"] and TaskError(**step["error"])
-        for sent in (*fields["revisits"], *fields["generated"]):
+        for sent in fields["revisits"]:
             sent["record"] = ClientRecord.from_json(sent["record"])
-        fields["generated"] = [Generated(**sent) for sent in fields["generated"]]
+        for sent in (*fields["generated"], *fields["starts"]):
+            sent["offer"] = Offer(*sent["offer"])
+            sent["records"] = [ClientRecord.from_json(record) for record in sent["records"]]
+        fields |= {name: [Generated(**sent) for sent in fields[name]] for name in ("generated", "starts")}
+        fields["leads"] = [Offer(*offer) for offer in fields["leads"]]
         fields["steps"] = [Step(**step) for step in fields["steps"]]
         fields["revisits"] = [Revisit(**revisit) for revisit in fields["revisits"]]
         return cls(**fields)
+
+
+def lacks_account(step: Step) -> bool:
+    """Whether the file had no account left for the step's user."""
+    error = step.error
+    if step.is_start and error and (error.kind == "Empty" or error.message.startswith("pop from")) and step.records:
+        return all(record.request_class == ANSWERED for record in step.records)
+    return step.lacks_login
+
+
+def is_rate_limited(step: Step) -> bool:
+    return any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records)
 
 
 def class_of(task: str) -> str:

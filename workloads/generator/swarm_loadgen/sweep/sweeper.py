@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import functools
 import itertools
-import json
+import random
 import warnings
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
@@ -24,11 +24,13 @@ from urllib3.exceptions import InsecureRequestWarning
 
 from swarm_loadgen import patches
 from swarm_loadgen.config import DEFAULT_USERS, Config, UserLocustfile
+from swarm_loadgen.crawl.addresses import route_of
 from swarm_loadgen.crawl.crawler import Crawler
+from swarm_loadgen.crawl.leads import Leads
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
-from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
+from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Offer, Order, Result, Step
 from swarm_loadgen.sweep.repetitions import Repetitions
 from swarm_loadgen.sweep.revisits import Revisits
 from swarm_loadgen.sweep.shares import Shares, shows_limit
@@ -64,7 +66,8 @@ class _OutOfTime(Exception):
 
 
 class Sweeper:
-    def __init__(self, environment: Environment, config: Config) -> None:
+    def __init__(self, environment: Environment, config: Config, leads: Leads) -> None:
+        self._leads = leads
         self._environment = environment
         self._load = cast(UserLocustfile, config.workload)
         self._order_file = Path(config.targets_file).with_name(ORDER_FILE)
@@ -76,6 +79,8 @@ class Sweeper:
         self._repetitions: Repetitions | None = None
         self._lessons: list[tuple[Step, ClientRecord, Any]] = []
         """The teacher's responses in this sweep. Only its end shows which sessions last."""
+        self._starts: list[Step] = []
+        """Those of the users of this crawl."""
         self._has_load_ended = Event()
         self._has_ended = Event()
 
@@ -95,6 +100,7 @@ class Sweeper:
 
     @functools.cached_property
     def _crawler(self) -> Crawler:
+        random.seed(0)  # so that the file's users do the same in each twin
         return Crawler([functools.partial(self._sign_in, tree) for tree in self._trees], self._record)
 
     @property
@@ -107,11 +113,13 @@ class Sweeper:
             gevent.sleep(_POLL_SECONDS)
             if not self._order_file.exists():
                 continue
-            order = Order(**json.loads(self._order_file.read_text(encoding="utf-8")))
+            order = Order.from_json(self._order_file.read_text(encoding="utf-8"))
             if order.number > self._order.number:
                 if not self.has_begun:
                     _isolate(self._environment)
                     intercept_sleeps()
+                    assert self._environment.runner is not None
+                    self._habits.lenders = [each.args[0] for each in self._environment.runner.user_greenlets if each]
                 self._order = order
                 self._habits.limit_factor = order.limit_factor
                 write_atomically(self._result_file, self._result_of(order).to_json())
@@ -164,19 +172,35 @@ class Sweeper:
             own_loops=[user.__name__ for user in self._environment.user_classes if user.run is not User.run],
             steps=[step for visitor in visitors for step in visitor.steps],
             revisits=sorted(self._revisits.results, key=lambda each: each.number) if order.revisits else (),
+            leads=list(self._offers_of_leads()) if order.follows_load else (),
             secrets=SENT.values(),
         )
 
+    def _offers_of_leads(self) -> Iterator[Offer]:
+        users = {tree.name: number for number, tree in enumerate(self._trees)}
+        for number, (url, name) in enumerate(self._leads.reads.items()):
+            yield from [Offer(users[name], number, route_of(url), url, is_lead=True)] if name in users else ()
+
     def _crawl(self, order: Order, target: Target | None) -> Result:
         warnings.simplefilter("ignore", InsecureRequestWarning)
+        self._starts = []
         crawl = self._crawler.control if order.is_control else self._crawler.crawl
         running = spawn_in(SweepContext(lambda **_: None, target), functools.partial(crawl, order))
         _await([running], 1, order)
         generated, note = running.get()
-        return Result(order.number, (), reached_limit=note, generated=generated, secrets=SENT.values())
+        return Result(
+            order.number,
+            (),
+            reached_limit=note,
+            steps=self._starts,
+            generated=generated,
+            starts=self._crawler.starts,
+            offered=self._crawler.offered,
+            secrets=SENT.values(),
+        )
 
     def _sign_in(self, tree: Node) -> tuple[Any, list[Any]]:
-        """Run the tasks that are known to work as a new user. Return it, and its successful responses."""
+        """Run the tasks as a new user. Return it, and its successful responses."""
         responses = []
 
         def record(step: Step, event: Mapping[str, Any]) -> ClientRecord:
@@ -186,12 +210,12 @@ class Sweeper:
             return found
 
         visitor = Visitor(tree, "", self._environment, self._load.path, record, self._habits)
-        skipped = [task for task in tree.task_names() if task not in self._habits.requests]
         target = parse_target(self._order.target) if self._order.target else None
         try:
-            _await([visitor.start_sweep(skipped, target, "")], 1, self._order)
+            _await([visitor.start_sweep(self._order.skipped, target, "")], 1, self._order)
         finally:
             visitor.end_sweep()
+        self._starts += [step for step in visitor.steps if step.is_start]
         live = set(map(id, visitor.live_steps))
         return visitor.user, [response for step, response in responses if step in live]
 

@@ -6,7 +6,6 @@ import dataclasses
 import functools
 import time
 from collections.abc import Callable, Collection, Mapping
-from http import HTTPStatus
 from typing import Any, NamedTuple
 
 import gevent
@@ -20,7 +19,8 @@ from swarm_loadgen import patches
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.sweep.connections import close_connections
 from swarm_loadgen.sweep.context import SweepContext, spawn_in
-from swarm_loadgen.sweep.messages import FAILING_SECONDS, START, TASK_SECONDS, Step
+from swarm_loadgen.sweep.messages import FAILING_SECONDS, START, TASK_SECONDS, Step, is_rate_limited, lacks_account
+from swarm_loadgen.sweep.sessions import share_session
 from swarm_loadgen.sweep.task_tree import Node
 from swarm_loadgen.sweep.think_time import ThinkTime, is_write
 from swarm_loadgen.targets import Target
@@ -34,6 +34,8 @@ _SEQUENCE_ATTEMPTS = 3
 _MAX_USERS = 100  # per visitor and sweep
 _MAX_SCHEDULED = 20
 _MAX_RECORDS = 10_000  # per step
+_RATE_LIMIT_WAITS = (1, 2, 4, 8, 16, 32)
+"""Together, they outlast a limit for each minute."""
 _PATIENT_SECONDS = 10.0
 """Later in a sweep, a user skips the sleep after a task's last request. Early on, the next task may need that time."""
 
@@ -59,6 +61,14 @@ class Habits:
     """The tasks that have never sent a request, not even directly after each other task."""
     requests: dict[str, int] = dataclasses.field(default_factory=dict)
     """The tasks that have passed, each with its highest number of requests."""
+    blocked: set[str] = dataclasses.field(default_factory=set)
+    """The starts that have waited for an account in vain."""
+    waits_for_limits: bool = True
+    """False once a rate limit has outlasted the longest wait. A new user then takes over."""
+    limited: set[str] = dataclasses.field(default_factory=set)
+    """The tasks that get 429 for a new user too."""
+    lenders: list[Any] = dataclasses.field(default_factory=list)
+    """The load's users. The one whose session was shared last comes last."""
     limit_factor: int = 1
 
 
@@ -200,12 +210,37 @@ class Visitor:
         name = f"{node.name}.{START}"
         self._silent_logins.discard(name)
         self._think_time = ThinkTime(is_needed=True)
-        if self._run(name, action).records:
+        is_user = node is self._tree
+        step = self._run(name, self._create_user if name in self._habits.blocked else action)
+        is_silent = not step.records and (node not in self._sets or name in self._habits.logins)
+        if is_user and (is_silent or lacks_account(step)) and self._borrow_session():
+            self._habits.blocked |= {name} if step.is_cut else set()
+            step.lacks_login = True
+            step.is_cut = False
+        elif step.records:
             self._habits.logins.add(name)
         elif name in self._habits.logins and node in self._sets:
             self._silent_logins.add(name)
 
+    def _borrow_session(self) -> bool:
+        lenders = self._habits.lenders
+        lender = next((each for each in lenders if type(each) is self._tree.task), None)
+        if lender is None or not share_session(lender, self._starting_user):
+            return False
+        lenders.append(lenders.pop(lenders.index(lender)))
+        self._admit_user()
+        return True
+
     def _start_user(self) -> None:
+        self._create_user()
+        self._starting_user.on_start()
+        self._admit_user()
+
+    def _admit_user(self) -> None:
+        self._user = self._starting_user
+        self._sets[self._tree] = self._user._taskset_instance
+
+    def _create_user(self) -> None:
         user = self._tree.task.__new__(self._tree.task)
         # A class may share one pool of connections among its users, and so with the load.
         user.pool_manager = user.client_pool = None
@@ -215,9 +250,6 @@ class Visitor:
         user._greenlet = gevent.getcurrent()
         user._taskset_instance = _without_waits(DefaultTaskSet(user))
         self._starting_user = user
-        user.on_start()
-        self._sets[self._tree] = user._taskset_instance
-        self._user = user
 
     def _start_set(self, node: Node, parent: Any) -> None:
         tasks = _without_waits(node.task(parent))
@@ -303,7 +335,7 @@ class Visitor:
         follows_write = any(is_write(record) for step in previous for record in step.records)
         self._think_time = ThinkTime(is_needed=follows_write or child.name in self._habits.sleepers)
         self._is_in_sequence = node.is_sequence
-        step = self._run(child.name, functools.partial(self._execute, node, child))
+        step = self._run_within_rate_limit(node, child)
         if step.records and not (step.is_cut or has_failed(step)):
             self._habits.requests[child.name] = max(len(step.records), self._habits.requests.get(child.name, 0))
         is_stopper = self._step_stopped_user and self._is_stopper(child, step)
@@ -324,11 +356,34 @@ class Visitor:
             raise _UserStopped
         return self._run_child(node, child, parent) if needs_sleeps else step
 
+    def _run_within_rate_limit(self, node: Node, child: Node) -> Step:
+        """A sweep skips the waits between tasks, so it meets limits that the file's own users do not."""
+        habits = self._habits
+        run = functools.partial(self._run, child.name, functools.partial(self._execute, node, child))
+        step = run()
+        for seconds in _RATE_LIMIT_WAITS if habits.waits_for_limits else ():
+            if not is_rate_limited(step) or node not in self._sets or self._is_retired:
+                return step
+            self._step = None
+            self.steps.pop()
+            gevent.sleep(seconds)
+            step = run()
+        if not is_rate_limited(step):
+            return step
+        habits.waits_for_limits = False
+        if node is self._tree and child.name not in habits.limited and not self._is_retired:
+            self._close_connections()
+            self._sets = {node: self._sets[node]}
+            self.steps.pop()
+            self._start(node, self._start_user)
+            step = run()
+        habits.limited |= {child.name} if is_rate_limited(step) else set()
+        return step
+
     def _is_explained_by_pace(self, step: Step) -> bool:
         """Return whether the shortened sleeps explain the step's failure."""
-        is_rate_limited = any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records)
         # If the task has passed at this pace before, the release may be at fault.
-        return is_rate_limited or step.task not in self._habits.sleepless
+        return is_rate_limited(step) or step.task not in self._habits.sleepless
 
     def _is_stopper(self, child: Node, step: Step) -> bool:
         """Whether a task that has just stopped its user does so as a rule."""

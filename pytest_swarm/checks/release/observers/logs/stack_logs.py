@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from msgspec.structs import replace
@@ -81,6 +81,18 @@ class StackLogs(SweepObserver):
         """Keep the logs of earlier copies out of this mix. One that no sweep has read did not start."""
         for log in self._archive.logs():
             self._mix_of.setdefault(log.source.path, None)
+
+    def of_twin(self, tasks: Mapping[str, str], attempt: SweepAttempt, until: float = math.inf) -> Iterator[Row]:
+        """Yield the rows of what a removed twin has logged. `tasks` has the name of each one's service, by its ID."""
+        for log in self._archive.logs():
+            name = tasks.get(log.source.path.removeprefix("tasks/"))
+            if name is None or (attempt.expects_errors and name not in self._workers):
+                continue
+            lines = [line for line in parse_lines(log.lines) if attempt.since <= line.time <= until]
+            if attempt.state is State.OLD:
+                yield from self._learn(name, lines)
+            else:
+                yield from self._failures(name, log, lines, attempt.state, attempt)
 
     def unmasked_since(self, moment: float) -> Iterator[str]:
         """Yield the errors that the changed services have logged since then. No report may show them."""

@@ -1,4 +1,4 @@
-"""Sends the generated requests: an application's own links, OpenAPI reads and forms.
+"""Sends the generated requests: an application's own links, OpenAPI reads and forms. They go only to twins.
 
-`generated.py` has the probe, and `generated_rows.py` decides what each response shows.
+`twins.py` starts those, `generated_rows.py` decides what each response shows, and `differences.py` compares the bodies.
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from http import HTTPMethod, HTTPStatus
+from http import HTTPMethod
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -27,7 +27,7 @@ from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import baselines_of, endpoint_of
 from pytest_swarm.analysis.responses.differences import ResponseBaseline, difference
 from swarm_loadgen.record import ACCEPTED, ANSWERED, DENIALS, HTTP_ERROR, SIGNED_OUT, ClientRecord
-from swarm_loadgen.sweep.messages import TASK_SECONDS, Step, class_of
+from swarm_loadgen.sweep.messages import TASK_SECONDS, Step, class_of, is_rate_limited, lacks_account
 from swarm_loadgen.user_file.accepted import has_error_status, route_of
 
 _NO_END = "no-end"
@@ -194,18 +194,6 @@ def observe_load(state: State, records: Sequence[ClientRecord]) -> Iterator[Row]
             examples[route_of(record), fault.what] = fault.example(record)
     for (route, symptom), count in counts.items():
         yield Row(state, Subject(Aspect.STATUS, route), 0, count, symptom, examples[route, symptom], Weight.HINT)
-
-
-def lacks_account(step: Step) -> bool:
-    """Whether the file had no account left for the step's user. Each sweep takes one for its new user."""
-    error = step.error
-    if step.is_start and error and (error.kind == "Empty" or error.message.startswith("pop from")):
-        return bool(step.records) and all(map(is_success, step.records))
-    return step.lacks_login
-
-
-def is_rate_limited(step: Step) -> bool:
-    return any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records)
 
 
 def is_success(record: ClientRecord) -> bool:

@@ -22,7 +22,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.analysis.responses.changes import format_paths
-from pytest_swarm.checks.release.probes.locust.control import ControlSweep, lacks_account, observe_load, observe_steps
+from pytest_swarm.checks.release.probes.locust.control import ControlSweep, observe_load, observe_steps
 from pytest_swarm.checks.release.probes.locust.responses import Responses
 from pytest_swarm.checks.release.probes.locust.spans import Spans
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
@@ -30,7 +30,18 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.asset_paths import shown
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.sweep.messages import START, TASK_SECONDS, Order, Result, Revisit, Step, class_of, unrelated
+from swarm_loadgen.sweep.messages import (
+    START,
+    TASK_SECONDS,
+    Offer,
+    Order,
+    Result,
+    Revisit,
+    Step,
+    class_of,
+    lacks_account,
+    unrelated,
+)
 from swarm_loadgen.user_file.accepted import route_of
 
 
@@ -79,13 +90,13 @@ class LocustFiles:
         self.urls: dict[int, tuple[str, str]] = {}
         """The route and the unmasked path of each URL from before the release, by its number."""
         self.responses = Responses()
-        self.channel = new
         self.sweep_seconds = 0.0
         """How long the first sweep of the control has taken."""
         self.lacks_accounts = False
         """Whether a new user could not log in, because the file had handed out all its accounts."""
         self.early_failures: list[EarlyFailure] = []
         self.reached_limits: list[str] = []
+        self.leads: Sequence[Offer] = ()
 
     @property
     def tasks(self) -> list[str]:
@@ -287,7 +298,7 @@ class LocustFiles:
     def wait_for_users(self) -> None:
         """Wait until the load's users have ended."""
         self._new.channel.send(Order(follows_load=True))
-        self._new.channel.receive()
+        self.leads = self._new.channel.receive().leads
 
     def _observe(self, state: State, file: _File, result: Result, visitors: dict[str, Visitor]) -> Iterator[Row]:
         return observe_steps(state, result.steps, visitors, file.control, is_of_old_file=file.is_old)

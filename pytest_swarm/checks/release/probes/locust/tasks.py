@@ -14,7 +14,6 @@ from pytest_swarm.analysis.audits.release.observations import (
     Judgment,
     Row,
     Subject,
-    Visitor,
     Weight,
     gap,
 )
@@ -54,8 +53,7 @@ class TaskProbe(SweepProbe):
 
     def decides(self, cell: Cell) -> bool:
         """The tasks cause whatever an observer samples."""
-        is_revisited = cell.subject.aspect in (Aspect.URL, Aspect.ASSET)
-        return not is_revisited and cell.subject.visitor is not Visitor.GENERATED
+        return cell.subject.aspect not in (Aspect.URL, Aspect.ASSET)
 
     def repeat(self, scene: Scene, open_cells: Sequence[Cell], count: int) -> ProbeResult:
         if any(cell.subject.task and cell.failures == cell.attempts for cell in open_cells):
@@ -90,7 +88,7 @@ class TaskProbe(SweepProbe):
         if self.files.own_loops:
             yield gap(State.NEW, Subject(Aspect.SET_UP), self._why_no_tasks())
         if self.files.lacks_accounts:
-            reason = "not every state was tested with new users, because the Locust file ran out of accounts"
+            reason = "the sweeps had no new users in some states, because the load's users had all accounts of the file"
             yield gap(State.NEW, Subject(Aspect.SET_UP), reason)
 
     def amend(self, audit: SweepAudit) -> SweepAudit:
@@ -170,7 +168,7 @@ class SpanProbe(SweepProbe):
         return ProbeResult(rows, has_failed, expects_errors=not has_failed)
 
     def decides(self, cell: Cell) -> bool:
-        return cell.subject.aspect in (Aspect.STATUS, Aspect.TASK) and cell.subject.visitor is not Visitor.GENERATED
+        return cell.subject.aspect in (Aspect.STATUS, Aspect.TASK)
 
     def needs_more(self, state: State, runs: int) -> bool:
         return runs < _SPAN_ATTEMPTS and any(self.gaps(state))

@@ -21,27 +21,31 @@ from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import Table
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepMember
 from pytest_swarm.checks.release.observers.registry import OBSERVERS
 from pytest_swarm.checks.release.observers.service_roles import may_have_worker
-from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
+from pytest_swarm.checks.release.probes.crawl.twins import TwinSource
 from pytest_swarm.checks.release.probes.locust.early_failures import without_early_failures
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
-from pytest_swarm.checks.release.probes.locust.old_file import OldFile, old_project, start_page_project
+from pytest_swarm.checks.release.probes.locust.swept_file import SweptFile, old_project, start_page_project
 from pytest_swarm.checks.release.schedules.under_load.fault_guard import Disturbed
 from pytest_swarm.checks.release.schedules.under_load.problems import SweepExplainer
 from pytest_swarm.checks.release.schedules.under_load.sweeps import ReleaseSweeps
+from pytest_swarm.checks.release.stages.swarm.snapshot import Snapshot
 from pytest_swarm.checks.release.steps.registry import STEPS
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
+from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.load.project.scan import LocustProject
+from pytest_swarm.load.project.scan import LocustProject, scan_project
 from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.check import Check, EndedLoad
+from pytest_swarm.measure.observers.stack_tasks import short_name, stack_services
 from pytest_swarm.measure.result import MeasureConfig, Observation
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.members import running_roles
 from pytest_swarm.stack.release import Release
 
-_MEMBERS: tuple[type[SweepMember], ...] = (GeneratedRequests, *OBSERVERS, *STEPS)
+_MEMBERS: tuple[type[SweepMember], ...] = (*OBSERVERS, *STEPS)
 
 
 class SweepsCheck(Check):
@@ -55,8 +59,9 @@ class SweepsCheck(Check):
     def __init__(self, schema: SchemaCheck, shutdown: ShutdownCheck | None) -> None:
         self._schema = schema
         self._shutdown = shutdown
-        self._old_file: OldFile | None = None
+        self._old_file: SweptFile | None = None
         self._tables: TableWatch | None = None
+        self._source: TwinSource | str = "another load was running, which a copy of the data would have paused"
         self._limits: list[str] = []
         self._release: Release | None = None
         self._sweeps: ReleaseSweeps | None = None
@@ -66,7 +71,11 @@ class SweepsCheck(Check):
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
         self._load = load
         self._observers = observers
+        may_release = load.workload.sweep and stack_of(observers.measured.before["Spec"])
+        snapshot = Snapshot(load.swarm) if may_release and has_local_network(load.swarm) else None
         try:
+            if snapshot and not load.swarm.running_loads:
+                self._take(snapshot)
             if self._has_file:
                 self._start_old_file()
             else:
@@ -75,6 +84,8 @@ class SweepsCheck(Check):
             yield
         finally:
             self._close()
+            if snapshot:
+                snapshot.close()
 
     def on_state(self, release: Release, state: State) -> bool:
         if not (self._load.workload.sweep and (self._has_file or self._old_file)):
@@ -118,6 +129,25 @@ class SweepsCheck(Check):
             return observed
         return observed.with_audits(Audits(sweeps=_without_quoted_errors(audits.sweeps, audits.services)))
 
+    def _take(self, snapshot: Snapshot) -> None:
+        """Copy the data before the load begins, when a pause of the stores delays no request."""
+        swarm = self._load.swarm
+        settings = self._load.workload
+        try:
+            with swarm.progress.durations.of("copying the stack's data"):
+                members = stack_services(swarm, self._load.service.deployment.stack)
+                services = {short_name(each): swarm.service(each["ID"]) for each in members}
+                snapshot.take(services, running_roles(services).stores)
+        except sweep_errors() as error:
+            snapshot.close()
+            self._source = one_line(error)
+            return
+        if settings.locustfile is None:
+            self._source = TwinSource(snapshot, *start_page_project(settings))
+        else:
+            project = scan_project(settings.locustfile, settings.options, settings.env)
+            self._source = TwinSource(snapshot, project, settings)
+
     def _start_old_file(self) -> None:
         """Start the old version's Locust file before the load, because its listeners may reset the application."""
         load = self._load
@@ -139,11 +169,9 @@ class SweepsCheck(Check):
 
     def _start_file(self, project: LocustProject, settings: LoadSettings) -> str:
         """Return why it did not start, or ""."""
-        load = self._load
-        assert has_local_network(load.swarm)
-        proxied = load.service.published_ports if load.is_proxied else []
-        self._old_file = OldFile(load.swarm, f"{load.config.name}-old", project, settings, load.entrance, proxied)
+        self._old_file = SweptFile(self._load, f"{self._load.config.name}-old", project, settings)
         try:
+            self._old_file.prepare()
             self._old_file.start()
         except sweep_errors() as error:
             self._close()
@@ -207,7 +235,7 @@ class SweepsCheck(Check):
         stack = ObservedStack(swarm, release, self._load, self._schema, self._shutdown, self._tables, files.cause_jobs)
         try:
             with self._outside_duration(), contextlib.ExitStack() as on_failure:
-                sweeps = ReleaseSweeps(stack, files)
+                sweeps = ReleaseSweeps(stack, files, self._source)
                 on_failure.callback(sweeps.close)
                 sweeps.control()
                 on_failure.pop_all()

@@ -31,7 +31,7 @@ from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.upstream_errors import failure_in
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
-from pytest_swarm.checks.release.probes.crawl.problems import how_found
+from pytest_swarm.checks.release.steps.crawl.problems import how_found
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.acceptance import error_name
 from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew

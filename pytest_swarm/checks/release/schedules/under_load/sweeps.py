@@ -11,13 +11,14 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.experiments import Investigation
-from pytest_swarm.analysis.audits.release.observations import UNSERVED, Aspect, Judgment, Subject, Weight, gap
+from pytest_swarm.analysis.audits.release.observations import UNSERVED, Aspect, Judgment, Row, Subject, Weight, gap
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.checks.release.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.release.judging.views import audit_from, despite_shortage
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepAttempt, SweepMember
 from pytest_swarm.checks.release.observers.registry import OBSERVERS
+from pytest_swarm.checks.release.probes.crawl.twins import Twins, TwinSource
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
 from pytest_swarm.checks.release.probes.registry import probes_for
 from pytest_swarm.checks.release.schedules.under_load.fault_guard import FaultGuard
@@ -34,10 +35,12 @@ from swarm_loadgen.sweep.messages import TASK_SECONDS
 class ReleaseSweeps:
     """The schedule. It is also the `SweptRelease` of its steps, which documents those methods."""
 
-    def __init__(self, stack: ObservedStack, files: LocustFiles) -> None:
+    def __init__(self, stack: ObservedStack, files: LocustFiles, source: TwinSource | str) -> None:
         self.stack = stack
         self.stage = SwarmStage(stack.cluster, stack.release, stack.load.entrance, stack.load.workload)
         self.probes = probes_for(stack, files)
+        self.twins = Twins(stack, self.stage, files, source)
+        self.scenes: list[Scene] = []
         self.investigation = Investigation()
         self._table = stack.table
         self._files = files
@@ -60,10 +63,6 @@ class ReleaseSweeps:
             of_load = tasks.load.records()
             with _inside(observer.during_tasks(scene) for observer in self._observers):
                 first = self._files.warm_up()
-                # Before the second half, which then shows whatever the forms have done to the tasks.
-                self._table.extend(self.probes.crawl.learn(workload))
-                if self.probes.crawl.routes:
-                    self.stack.schema.expire_rows()  # a cached reading would lack the rows that those have written
                 with _inside(observer.during(scene) for observer in self._observers):
                     self._table.extend(self._files.learn(first, of_load, status_only=workload.status_only))
                     for observer in self._observers:
@@ -82,13 +81,16 @@ class ReleaseSweeps:
         stack.timeline.reached.append(state)
         reached = max(stack.cluster.operations[-1].finished, stack.restarts.await_reconnects())
         activity = f"running each Locust task {state.description}"
-        with self.attempt(state), self.undisturbed(state) as recovered, self.timed(activity), self._may_hang(state):
-            with _inside(observer.during(scene) for observer in self._observers):
-                self._run_tasks(scene, max(reached, recovered))
-                if stack.why_untested(state):
-                    return
+        with (
+            self.attempt(state),
+            self.undisturbed(state) as recovered,
+            self.timed(activity),
+            self._may_hang(state),
+            _inside(observer.during(scene) for observer in self._observers),
+        ):
+            self._run_tasks(scene, max(reached, recovered))
+            if not stack.why_untested(state):
                 self._revisit(scene)
-            self._trials.run(self.probes.crawl, scene)
 
     def has_passed(self, state: State) -> bool:
         judgments = {cell.judgment for cell in self._table.cells(state)}
@@ -126,7 +128,7 @@ class ReleaseSweeps:
         audit = replace(
             audit,
             reached_limits=tuple(dict.fromkeys(audit.reached_limits)),
-            interruption=self._interruption or self._guard.doubt,
+            interruption=self._interruption or self._guard.doubt or audit.interruption,
             seconds=round(self._trials.seconds, 3),
         )
         return audits.merged(Audits(sweeps=audit))
@@ -137,8 +139,12 @@ class ReleaseSweeps:
             return
         with self._may_hang(scene.state), _inside(observer.during(scene) for observer in self._observers):
             self._run_tasks(scene, clock.now())
+        self.scenes.append(scene)
         if scene.state is State.OLD_WEB:
             self._table.extend(self.probes.revisits.try_on_old(scene))
+
+    def append(self, scene: Scene, rows: Iterable[Row]) -> None:
+        self._trials.append(scene, rows)
 
     def forget(self, state: State) -> None:
         for member in self._members:
@@ -178,8 +184,6 @@ class ReleaseSweeps:
         self._first_row = len(self._table)
         probe = self.probes.spans if scene.end else self.probes.tasks
         with _inside(observer.during_tasks(scene) for observer in self._observers):
-            if scene.site.address and not scene.end:  # first, so that the jobs of its forms end before the copies do
-                self._trials.run(self.probes.crawl, scene)
             self._trials.run(probe, scene, None if scene.end else since)
         self._trials.append(scene, probe.gaps(scene.state))
 

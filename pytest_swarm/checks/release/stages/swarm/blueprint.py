@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.experiments import Part
 from pytest_swarm.checks.release.stages.swarm.parts import StackParts
+from pytest_swarm.checks.release.stages.swarm.snapshot import Snapshot
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.service_spec import Spec
+
+Instrument = Callable[[str, Spec, Node], Spec]
+"""Returns the specification with which a service is traced on a node."""
 
 
 class PrivateData(NamedTuple):
@@ -22,6 +26,12 @@ class PrivateData(NamedTuple):
     """Whether that deploy is one of the old version."""
     deadline: float
     """When the start is given up, on the monotonic clock."""
+    snapshot: Snapshot | None = None
+    """Makes the copies a twin: all parts begin with this data, and nothing else can be reached."""
+    is_migrated: bool = False
+    """Whether the release's migrations then run on it."""
+    on_stores: Callable[[Any], object] | None = None
+    """Gets the `PrivateStack` when only its stores run."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,8 +46,7 @@ class Blueprint:
     old: frozenset[str] = frozenset()
     new: frozenset[str] = frozenset()
     data: PrivateData | None = None
-    instrument: Callable[[str, Spec, Node], Spec] | None = None
-    """Returns the specification with which a service is traced on a node."""
+    instrument: Instrument | None = None
     suffix: str = "copy"
     """The end of the names of the workers' copies."""
 

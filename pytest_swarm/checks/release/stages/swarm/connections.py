@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.checks.release.stages.swarm.call_graph import Call, CallGraph
 from pytest_swarm.cluster.local import Cluster
@@ -14,10 +16,20 @@ from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.stack.members import running_roles
 from pytest_swarm.stack.release import Release
 
+_WEB_PORTS = frozenset({80, 443})
+
 
 def listens(cluster: Cluster, service: Service) -> bool:
     task = next(filter(is_running, service.tasks()), None)
     return task is not None and bool(listening_ports(socket_tables(cluster, task)))
+
+
+def outside_stores(release: Release) -> Iterator[tuple[str, int]]:
+    """Yield each service that uses a server outside the stack, with that port. One for the web is taken for an API."""
+    connections = RecentConnections(release.swarm)
+    others = [each for each in release.swarm.services if each not in release.services.values()]
+    for name, service in release.services.items():
+        yield from ((name, port) for port in sorted(connections.ports_outside(service, others) - _WEB_PORTS))
 
 
 def observe_calls(release: Release) -> CallGraph:

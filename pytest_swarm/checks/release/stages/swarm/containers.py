@@ -1,4 +1,4 @@
-"""Observes and pauses the containers of background workers."""
+"""Observes and pauses the containers of background workers and stores."""
 
 from __future__ import annotations
 
@@ -50,6 +50,12 @@ def is_any_busy(containers: Sequence[WorkerContainer]) -> bool:
     time.sleep(_SAMPLE_SECONDS)
     used = [container.cpu_seconds() - earlier for container, earlier in zip(containers, before, strict=True)]
     return max(used) > _BUSY_SHARE * _SAMPLE_SECONDS
+
+
+def is_any_runnable(containers: Iterable[WorkerContainer]) -> bool:
+    """Whether a process computes, or waits for the CPU or the disk. That does not depend on the machine's speed."""
+    processes = (row for node, key, _ in containers for row in node.client.api.top(key, "-e -o pid,stat")["Processes"])
+    return any(state.startswith(("R", "D")) for _, state in processes)
 
 
 def pause(containers: Iterable[WorkerContainer]) -> None:

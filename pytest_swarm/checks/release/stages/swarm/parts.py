@@ -7,12 +7,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.single_instances import STORE_PORTS
-from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
+from pytest_swarm.checks.release.stages.swarm.call_graph import Call, CallGraph
 from pytest_swarm.cluster.services.callers import RecentConnections
 from pytest_swarm.cluster.services.conditions import has_run_once, is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import Spec, mounts_of
+from pytest_swarm.cluster.services.task_ports import listens
 from pytest_swarm.cluster.services.task_scripts import run_script
+from pytest_swarm.stack.members import running_roles
 from pytest_swarm.stack.release import Release, new_spec_of
 
 _DERIVED_PORTS = frozenset({5672, 6379, 11211})
@@ -79,6 +81,14 @@ def find_parts(
         sources[Part(PartKind.VOLUME, volumes[source], source in filled)] = [source]
     ordered = {part: sources[part] for part in sorted(sources, key=lambda part: part.needs_setup)}
     return StackParts(servers, helpers, one_shots, ports, inner, ordered)
+
+
+def with_possible_calls(release: Release, graph: CallGraph, entrance: str, workers: Collection[str]) -> CallGraph:
+    """Add a call to each further service that listens: a link may lead to one that the load has not used."""
+    unused = release.services.keys() - {entrance, *workers, *running_roles(release.services).tools}
+    unused -= {*graph.reached_from(entrance), *graph.stores}
+    calls = [Call(entrance, name, 0) for name in sorted(unused) if listens(release.swarm, release.services[name])]
+    return dataclasses.replace(graph, calls=[*graph.calls, *calls])
 
 
 def with_unknown_stores(graph: CallGraph, applications: Collection[str]) -> CallGraph:

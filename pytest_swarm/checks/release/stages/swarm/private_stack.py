@@ -1,32 +1,46 @@
-"""Runs one version beside the stack, with fresh stores and volumes in the place of some of the stack's own.
+"""Runs one version beside the stack, with stores and volumes of its own: empty ones, or a twin's copies of all.
 
-The copies find a fresh store through `/etc/hosts`, which applies from their first instruction on.
+The copies find such a store through `/etc/hosts`, which applies from their first instruction on. A firewall in each
+container of a twin also rejects any connection that leaves the twin.
 """
 
 from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.experiments import PartKind
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.checks.release.stages.swarm.blueprint import PrivateData
-from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
+from pytest_swarm.checks.release.stages.swarm.containers import containers_of, is_any_runnable
+from pytest_swarm.checks.release.stages.swarm.private_volumes import PrivateVolumes
+from pytest_swarm.checks.release.stages.swarm.snapshot import is_copied
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.services.conditions import ApiObject, is_running, parse_timestamp, service_addresses
+from pytest_swarm.cluster.services.conditions import (
+    ApiObject,
+    is_live,
+    is_running,
+    parse_timestamp,
+    service_addresses,
+    task_addresses,
+)
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.one_shot import run_once, with_command
 from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of, with_container, with_image
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.copies import CopiedServices, SwarmCopy, node_of
-from pytest_swarm.stack.copy_specs import host_entries
-from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.copies import CopiedServices, SwarmCopy, TaskContainer, node_of
+from pytest_swarm.stack.copy_specs import firewall_script, host_entries
+from pytest_swarm.stack.release import Migration, Release
 
-_POLL_SECONDS = 0.2
-_ADOPT = '[ ! -d "$1" ] || { chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"; }'
+_POLL_SECONDS = 0.1
+_IDLE_SAMPLES = 2
+_MAX_GRACE_SECONDS = 30
+
+CopyServers = Callable[[Mapping[str, Spec]], SwarmCopy]
 
 
 class PrivateStack:
@@ -35,89 +49,183 @@ class PrivateStack:
     def __init__(self, cluster: Cluster, release: Release, specs: Mapping[str, Spec], data: PrivateData) -> None:
         self._cluster = cluster
         self._release = release
-        self._specs = specs
-        self._stack, self._fresh, self._is_old, self._deadline = data
+        self._data = data
+        self._stack = data.stack
+        self._snapshot = data.snapshot
+        self._deadline = data.deadline
+        self._seconds = data.deadline - time.monotonic()
+        """Each later start gets as long as the first."""
+        self._specs = self._completed(specs)
+        self._names = {service.name: name for name, service in release.services.items()}
         suffix = f"fresh{secrets.token_hex(3)}"
-        self._stores = [part.name for part in self._fresh if part.kind is PartKind.STORE]
-        sources = [source for part in self._fresh for source in self._stack.sources[part]]
-        self._volumes = {source: f"{suffix}-{number}" for number, source in enumerate(sources)}
-        self._copies = CopiedServices(cluster, suffix)
-        """The copies of the stores and the helpers."""
-        self._tasks: dict[str, ApiObject] = {}
-        """The copies that stand for a service of the stack."""
-        self._servers: SwarmCopy | None = None
+        sources = [source for part in data.fresh for source in data.stack.sources[part]]
+        if data.snapshot:
+            every_spec = [*self._specs.values(), *(each.spec for each in release.migrations)]
+            sources = [mount["Source"] for spec in every_spec for mount in mounts_of(spec) if is_copied(mount)]
+        self._volumes = PrivateVolumes(cluster, suffix, sources, data.snapshot)
+        self._stores = CopiedServices(cluster, suffix)
+        self._helpers = CopiedServices(cluster, suffix)
+        self._servers: list[SwarmCopy] = []
+        self._of_stores: dict[str, ApiObject] = {}
+        self._of_servers: dict[str, ApiObject] = {}
+        """These two have the task that stands for each service of the stack."""
 
-    def start(self, copy_servers: Callable[[Mapping[str, Spec]], SwarmCopy]) -> SwarmCopy:
+    def start(self, copy_servers: CopyServers) -> SwarmCopy:
         """Start the copies in the order of a first deploy, and return the servers, which have had no request yet."""
-        stack = self._stack
-        self._adopt_owners()
-        self._start_stores([name for name in self._stores if name in stack.inner_stores])
-        self._start_stores([name for name in self._stores if name not in stack.inner_stores])
+        stack, fresh, *_ = self._data
+        stores = [part.name for part in fresh if part.kind is PartKind.STORE]
+        self._volumes.fill()
+        self._start_stores([name for name in stores if name in stack.inner_stores])
+        self._start_stores([name for name in stores if name not in stack.inner_stores])
+        if self._data.on_stores:
+            self._data.on_stores(self)
         # Only then can these commands not reach the stack's own data.
-        is_all_fresh = len(self._fresh) == len(stack.sources) > 1
-        before, after = self._installation() if is_all_fresh else ([], [])
+        is_all_fresh = len(fresh) == len(stack.sources) > 1 and not self._snapshot
+        before, after = self._installation() if is_all_fresh else self._migrations()
         self._run(before)
-        self._servers = servers = copy_servers({name: self._private(self._specs[name]) for name in stack.servers})
-        servers.start()
-        for name in stack.helpers if len(self._fresh) > 1 else ():
-            if not (self._is_old and name in self._release.added):
-                self._create(name)
         # No request may precede the seeds, because the application may cache what it finds.
-        servers.connect(self._time_left)
-        self._tasks |= {name: servers.containers[self._release.services[name].name].task for name in stack.servers}
-        self._adopt_owners()  # again, because Docker fills an empty volume from the image, with the image's owner
+        servers = self._start_services(copy_servers)
+        if not self._snapshot:  # again, because Docker fills an empty volume from the image, with the image's owner
+            self._volumes.fill()
         self._run(after)
         return servers
 
+    def serve(self, copy_servers: CopyServers, specs: Mapping[str, Spec]) -> SwarmCopy:
+        """Start further servers on the stores of a twin, which may have another version."""
+        self._deadline = time.monotonic() + self._seconds
+        servers = self._start_servers(copy_servers, self._completed(specs))
+        self._seal([container.task for container in servers.containers.values()])
+        return servers
+
+    def migrate_again(self) -> None:
+        """Run the old version's counterpart of each of the release's migrations."""
+        self._deadline = time.monotonic() + self._seconds
+        self._run(self._as_old(each) for each in self._release.migrations if each.name in self._specs)
+
+    def restart(self, copy_servers: CopyServers) -> SwarmCopy:
+        """Stop the servers and the workers as an update does, and start new ones."""
+        self._deadline = time.monotonic() + self._seconds
+        for name, task in self.running_tasks():
+            grace = lookup(self._specs[name], "TaskTemplate.ContainerSpec.StopGracePeriod") or 10**10
+            if name not in self._of_stores:
+                container = task["Status"]["ContainerStatus"]["ContainerID"]
+                self._cluster.node_of(task).client.api.stop(container, min(grace // 10**9, _MAX_GRACE_SECONDS))
+        self._close_services()
+        self._helpers = CopiedServices(self._cluster, f"fresh{secrets.token_hex(3)}")
+        return self._start_services(copy_servers)
+
+    def running_tasks(self) -> list[tuple[str, ApiObject]]:
+        """Return each with the name of its service in the stack. A server may listen before it is called running."""
+        live = ((name, task) for name, task in self._tasks() if is_live(task))
+        return [(name, task) for name, task in live if lookup(task, "Status.ContainerStatus.ContainerID")]
+
+    def tasks(self) -> dict[str, str]:
+        """Return the name of each task's service, by the task's ID."""
+        return {task["ID"]: name for name, task in self._tasks()}
+
+    def addresses(self) -> dict[int, str]:
+        """Return HOST:PORT in place of each port that the stack publishes."""
+        return self._stores.addresses() | self._helpers.addresses() | self._servers[0].addresses()
+
     def check(self) -> None:
         """Raise CopyFailed if a copy has used the stack's own store instead of a fresh one."""
-        tables = "".join(connection_tables(self._cluster, task) for task in self._tasks.values() if self._stores)
-        for name in self._stores:
+        tasks = [*self._of_stores.values(), *self._of_servers.values()] if self._of_stores else ()
+        tables = "".join(connection_tables(self._cluster, task) for task in tasks)
+        for name in self._of_stores:
             store = self._release.services[name]
             addresses = service_addresses(store.inspect(), list(filter(is_running, store.tasks())))
             if any(f" dst={address} " in tables for address in addresses):
                 raise CopyFailed(f"a copy connected to the stack's own {name} instead of the fresh one")
 
     def close(self) -> None:
-        """Remove the services. The volumes have the stack's label, and are removed with the stack."""
-        if self._servers is not None:
-            self._servers.close()
-        self._copies.close(keep_logs=False)
+        self._close_services()
+        self._stores.close(keep_logs=bool(self._snapshot))
+        self._volumes.close()
 
     @property
     def _time_left(self) -> float:
         return max(round(self._deadline - time.monotonic()), 1)
 
-    def _adopt_owners(self) -> None:
-        """Give each volume that replaces a bind mount the owner and the mode of that folder."""
-        for source, name in self._volumes.items():
-            for node in self._cluster.nodes:
-                if source.startswith("/") and not node.is_down:
-                    volume = node.client.api.create_volume(name, labels=dict(STACK_LABELS))
-                    node.run_command(["sh", "-c", _ADOPT, "sh", source, volume["Mountpoint"]])
+    def _completed(self, specs: Mapping[str, Spec]) -> dict[str, Spec]:
+        return {name: self._snapshot.completed(name, spec) if self._snapshot else spec for name, spec in specs.items()}
+
+    def _start_services(self, copy_servers: CopyServers) -> SwarmCopy:
+        servers = self._start_servers(copy_servers, self._specs)
+        self._of_servers = {self._names[name]: container.task for name, container in servers.containers.items()}
+        for name in self._stack.helpers if len(self._data.fresh) > 1 or self._snapshot else ():
+            if not (self._data.is_old and name in self._release.added):
+                spec = self._private(self._specs[name], self._of_stores | self._of_servers)
+                self._helpers.create(name, self._release.services[name], spec)
+        if self._snapshot:
+            wait_until(
+                self._have_helpers_started, what="the twin's workers", timeout=self._time_left, interval=_POLL_SECONDS
+            )
+            self._seal([task for _, task in self.running_tasks()])
+        return servers
+
+    def _start_servers(self, copy_servers: CopyServers, specs: Mapping[str, Spec]) -> SwarmCopy:
+        servers = copy_servers({name: self._private(specs[name], self._of_stores) for name in self._stack.servers})
+        self._servers.append(servers)
+        servers.start()
+        servers.connect(self._time_left)
+        return servers
+
+    def _close_services(self) -> None:
+        while self._servers:
+            self._servers.pop().close()
+        self._helpers.close(keep_logs=bool(self._snapshot))
+
+    def _have_helpers_started(self) -> Done[None] | NotYet:
+        """One may have exited, which only its log shows."""
+        started = {name for name, task in self._tasks() if is_running(task) or not is_live(task)}
+        return Done(None) if started >= self._helpers.ids.keys() else NotYet("they have not started")
+
+    def _tasks(self) -> list[tuple[str, ApiObject]]:
+        names = {key: name for name, key in (*self._stores.ids.items(), *self._helpers.ids.items())}
+        names |= {key: self._names[name] for servers in self._servers for name, key in servers.ids.items()}
+        tasks = self._cluster.api.tasks(filters={"service": list(names)}) if names else ()
+        return [(names[task["ServiceID"]], task) for task in tasks]
+
+    def _seal(self, tasks: Sequence[ApiObject]) -> None:
+        """Let these tasks of a twin connect only to each other, and to its stores."""
+        allowed = {address for task in (*tasks, *self._of_stores.values()) for address in task_addresses(task)}
+        script = firewall_script(sorted(address for address in allowed if ":" not in address))
+        for task in tasks:
+            container = TaskContainer.of(self._cluster, task)
+            container.node.run_command(container.in_network("nft", script))
 
     def _start_stores(self, names: Sequence[str]) -> None:
         for name in names:
-            self._create(name)
-        for name in names:
-            self._tasks[name] = self._await_store(name)
-
-    def _create(self, name: str) -> None:
-        self._copies.create(name, self._release.services[name], self._private(self._specs[name]))
+            spec = self._private(self._specs[name], self._of_stores)
+            # A store may connect to itself by name, as a replica set does.
+            own = [f"127.0.0.1 {each}" for each in (name, spec["Name"]) if self._snapshot]
+            hosts = [*own, *spec["TaskTemplate"]["ContainerSpec"]["Hosts"]]
+            self._stores.create(name, self._release.services[name], with_container(spec, Hosts=hosts))
+        self._of_stores |= {name: self._await_store(name) for name in names}
 
     def _await_store(self, name: str) -> ApiObject:
         ports = set(self._stack.store_ports[name])
         wanted = ports & STORE_PORTS or ports
 
         def listens() -> Done[ApiObject] | NotYet:
-            task = self._copies.task_of(name)
+            task = self._stores.task_of(name)
             if task is None or not is_running(task):
                 return NotYet("it has not started")
-            if not wanted or wanted & listening_ports(socket_tables(self._cluster, task)):
-                return Done(task)
-            return NotYet("it accepts no connections")
+            if wanted and not wanted & listening_ports(socket_tables(self._cluster, task)):
+                return NotYet("it accepts no connections")
+            # PostgreSQL and Redis listen while they recover their files.
+            containers = containers_of(self._cluster, [self._stores.ids[name]]) if self._snapshot else ()
+            if any(is_any_runnable(containers) for _ in range(_IDLE_SAMPLES)):
+                return NotYet("it is still recovering its data")
+            return Done(task)
 
         return wait_until(listens, what=f"a fresh {name}", timeout=self._time_left, interval=_POLL_SECONDS)
+
+    def _migrations(self) -> tuple[list[Spec], list[Spec]]:
+        """Return the migrations of a twin: those before its servers start, and those that need a server."""
+        migrations = self._release.migrations if self._data.is_migrated else ()
+        early = [each for each in migrations if set(each.needs).isdisjoint(self._stack.servers)]
+        return [each.spec for each in early], [each.spec for each in migrations if each not in early]
 
     def _installation(self) -> tuple[list[Spec], list[Spec]]:
         """Return what a first deploy of the version runs once: before its servers start, and after that."""
@@ -126,13 +234,13 @@ class PrivateStack:
         def created(name: str) -> float:
             return parse_timestamp(release.services[name].inspect()["CreatedAt"])
 
-        migrations = [each for each in release.migrations if each.is_command or not self._is_old]
+        migrations = [each for each in release.migrations if each.is_command or not self._data.is_old]
         changed = {migration.name for migration in migrations if not migration.is_command}
         unchanged = [name for name in self._stack.one_shots if name not in changed]
         early = [name for name in unchanged if created(name) < created(release.main)]
         before = [self._specs[name] for name in early]
         for each in migrations:
-            before.append(with_image(each.spec, pinned_image_of(self._specs[each.name])) if self._is_old else each.spec)
+            before.append(self._as_old(each) if self._data.is_old else each.spec)
         after = [self._specs[name] for name in unchanged if name not in early]
         seeds = self._cluster.stack_facts[release.services[release.main].deployment.stack].seeds
         for command in seeds.commands:
@@ -141,26 +249,24 @@ class PrivateStack:
             after.append(with_command(spec, command, node, replaces_entrypoint=seeds.replaces_entrypoint))
         return before, after
 
+    def _as_old(self, migration: Migration) -> Spec:
+        own = self._specs[migration.name]
+        return with_image(migration.spec, pinned_image_of(own)) if migration.is_command else own
+
     def _run(self, specs: Iterable[Spec]) -> None:
         for spec in specs:
-            ended = run_once(self._cluster, self._private(spec), self._time_left, stops_server=True)
+            ended = run_once(
+                self._cluster,
+                self._private(spec, self._of_stores | self._of_servers),
+                self._time_left,
+                stops_server=True,
+            )
             if ended.failure:
                 reason = "; ".join([ended.failure, *ended.log[-1:]])
-                raise CopyFailed(f"a migration or a seed failed on the fresh stores: {reason}")
+                raise CopyFailed(f"a migration or a seed failed on the private stores: {reason}")
 
-    def _private(self, spec: Spec) -> Spec:
-        """Return the specification with the fresh volumes, and with the names of the copies that run so far."""
-        hosts = [entry for name, task in self._tasks.items() for entry in host_entries(self._specs[name], task, spec)]
+    def _private(self, spec: Spec, tasks: Mapping[str, ApiObject]) -> Spec:
+        """Return the specification with the private volumes, and with the names of these copies."""
+        hosts = [entry for name, task in tasks.items() for entry in host_entries(self._specs[name], task, spec)]
         own_hosts = spec["TaskTemplate"]["ContainerSpec"].get("Hosts") or ()
-        return with_container(spec, Hosts=[*hosts, *own_hosts], Mounts=list(_fresh_mounts(spec, self._volumes)))
-
-
-def _fresh_mounts(spec: Spec, volumes: Mapping[str, str]) -> Iterator[Spec]:
-    for mount in mounts_of(spec):
-        if mount.get("Source") not in volumes:
-            yield mount
-            continue
-        # A driver's options may name the stack's own folder.
-        options = {"Labels": STACK_LABELS, "NoCopy": bool((mount.get("VolumeOptions") or {}).get("NoCopy"))}
-        kept = {"Target": mount["Target"], "ReadOnly": bool(mount.get("ReadOnly"))}
-        yield {"Type": "volume", "Source": volumes[mount["Source"]], "VolumeOptions": options, **kept}
+        return with_container(spec, Hosts=[*hosts, *own_hosts], Mounts=list(self._volumes.mounts_for(spec)))

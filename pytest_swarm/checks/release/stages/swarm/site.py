@@ -20,6 +20,8 @@ class SwarmSite:
     data: PrivateStack | None = None
     service_ids: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The IDs of the copied servers and workers, by their names in the stack."""
+    tasks: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """On private data, the name of each task's service, by the task's ID."""
 
     @property
     def address(self) -> str:
@@ -48,6 +50,8 @@ class Scene:
     """In a span, the site on which the tasks end."""
     has_overlap: bool = True
     """Whether the update really has this state. If not, only a rollback would bring it about."""
+    old_servers: frozenset[str] = frozenset()
+    """In a mix, the changed servers that run the old version."""
 
     def check(self) -> None:
         self.site.check()

@@ -85,10 +85,19 @@ class SwarmStage:
                     ids |= workers.ids
                 elif specs:
                     ids |= running.enter_context(sharing_jobs(self._cluster, self._release, specs))
-                yield SwarmSite(servers, workers, data, ids)
+                yield SwarmSite(servers, workers, data, ids, data.tasks() if data else {})
             if keep and servers and not data:
                 self._waiting[blueprint.of_servers] = servers
                 cleanup.pop_all()
+
+    def serve_beside(self, site: SwarmSite, blueprint: Blueprint, *, replaces: bool = False) -> SwarmSite:
+        """Start further servers on the private stores of a site, or new ones in place of all. They end with it."""
+        assert site.data is not None
+        copy = functools.partial(self._copy, blueprint)
+        specs = self._specs(blueprint, self._release.services)
+        servers = site.data.restart(copy) if replaces else site.data.serve(copy, specs)
+        self._await(servers)
+        return SwarmSite(servers, tasks=site.data.tasks())
 
     def prepare(self, blueprint: Blueprint, *, wait: bool = False) -> None:
         """Start the servers for a later `enter`. The workers start only then, because they take jobs at once."""

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Set
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.errors import sweep_errors
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork, may_be_running
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
@@ -115,8 +116,23 @@ class Tracer(LaterStep):
                 self._exercise(servers.address)
                 self._read()
             # A worker's start takes the longest.
-            if not self._reports.has_run_all(number for number, change in enumerate(self._changes) if change.runtime):
+            if not self._has_run_all():
                 self._trace_the_rest(servers)
+        if not self._has_run_all() and any(order.plan for order in self._swept.twins.plans):
+            self._trace_generated_requests()
+
+    def _has_run_all(self) -> bool:
+        return self._reports.has_run_all(number for number, change in enumerate(self._changes) if change.runtime)
+
+    def _trace_generated_requests(self) -> None:
+        """They may go only to a twin."""
+        self._doubts = self._doubts_so_far()
+        self._traces.begin_again()
+        with self._swept.twins.running(State.NEW, self._instrumented) as twin:
+            for order in self._swept.twins.plans:
+                twin.crawl(order)
+            time.sleep(JOB_SECONDS if self._runtimes.keys() & self._roles.workers else 0)
+            self._read()
 
     def _trace_the_rest(self, servers: SwarmSite) -> None:
         """Run the jobs, the healthchecks and the stops."""
@@ -194,8 +210,11 @@ class Tracer(LaterStep):
             if not all(self._reports.is_complete(name, each, self._traces.round) for each in self._runtimes[name]):
                 yield name
 
+    def _doubts_so_far(self) -> dict[str, str]:
+        return {name: f"{name} did not report what it ran" for name in self._silent()} | self._doubts
+
     def _audit(self) -> ChangedCodeAudit:
-        doubts = {name: f"{name} did not report what it ran" for name in self._silent()} | self._doubts
+        doubts = self._doubts_so_far()
         redact = Mask.of(self._cluster.confidential).clean
         files = []
         for number, change in enumerate(self._changes):

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 
 from pytest_swarm.checks.release.stages.swarm.containers import WorkerContainer
+from pytest_swarm.checks.release.stages.swarm.snapshot import TRACES
 from pytest_swarm.checks.release.steps.changed_code.coverage import FileChange, HookReports
 from pytest_swarm.cluster.images.sample_service import archive_of
 from pytest_swarm.cluster.node import Node
@@ -61,9 +62,11 @@ class Traces:
         self._changes = changes
         self.folders: dict[str, tuple[Node, str]] = {}
         self.round = 0
+        self._texts: dict[str, str] = {}
+        self._earlier: dict[str, str] = {}
 
     def instrumented(self, service: str, spec: Spec, node: Node) -> Spec:
-        folder = f"/var/lib/swarm-traces/{secrets.token_hex(8)}"
+        folder = f"{TRACES}/{secrets.token_hex(8)}"
         self.folders[service] = node, folder
         files = hook_files(self._changes)
         node.container.put_archive("/", archive_of({f"{folder[1:]}/{name}": files[name] for name in files}))
@@ -81,9 +84,13 @@ class Traces:
         """Request the reports of the current round, and return what the hooks have written so far."""
         script = f'cd "$1" && truncate -s {self.round} round && echo && head -c {_MAX_REPORT_BYTES} report'
         folders = self.folders.items()
-        return HookReports(
-            {name: node.read_command(["sh", "-c", script, "sh", path]) for name, (node, path) in folders}
-        )
+        self._texts = {name: node.read_command(["sh", "-c", script, "sh", path]) for name, (node, path) in folders}
+        return HookReports(self._earlier | self._texts)
+
+    def begin_again(self) -> None:
+        """Keep the last reports, and make room for further copies of the same services."""
+        self._earlier = {f"the earlier {name}": text for name, text in self._texts.items()}
+        self.close()
 
     def close(self) -> None:
         while self.folders:

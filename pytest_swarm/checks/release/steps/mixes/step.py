@@ -173,7 +173,8 @@ class MixesStep(LaterStep):
 
     def _scene(self, mix: Mix, copies: SwarmSite) -> Scene:
         if not mix.state.is_span:
-            return Scene(mix.state, copies, has_overlap=mix.has_overlap)
+            old = {*self._mixable.tiers.servers}.difference(mix.servers) if self._mixable.runs_old else mix.servers
+            return Scene(mix.state, copies, has_overlap=mix.has_overlap, old_servers=frozenset(old))
         begins_on_stack = self._mixable.runs_old == (mix.state is State.OLD_TO_NEW)
         return Scene(mix.state, SwarmSite(), copies) if begins_on_stack else Scene(mix.state, copies, SwarmSite())
 

@@ -10,13 +10,11 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedStop, StopKind
 from pytest_swarm.checks.release.probes.locust.control import (
     ControlSweep,
-    is_rate_limited,
     keeps_connection,
-    lacks_account,
 )
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.sweep.messages import START, Step, class_of
+from swarm_loadgen.sweep.messages import START, Step, class_of, is_rate_limited, lacks_account
 from swarm_loadgen.user_file.accepted import route_of
 
 USERS = 12

@@ -34,7 +34,7 @@ from pytest_swarm.checks.release.observers.jobs.ledger import StackTask
 from pytest_swarm.checks.release.observers.logs import stack_logs
 from pytest_swarm.checks.release.observers.stores import emptied_stores
 from pytest_swarm.checks.release.observers.stores.emptied_stores import StoreReading
-from pytest_swarm.checks.release.schedules.under_load import check
+from pytest_swarm.checks.release.schedules.under_load import check, sweeps
 from pytest_swarm.checks.release.stages.swarm import stage, worker_copies
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
 from pytest_swarm.checks.release.steps.experiments import step as experiments
@@ -56,8 +56,9 @@ from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.json_shape import json_shape
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord, Shape
-from swarm_loadgen.sweep.messages import Generated, Result, Revisit, Step
+from swarm_loadgen.sweep.messages import Result, Revisit, Step
 from tests.unit.pytest_swarm.books import busy_samples
+from tests.unit.pytest_swarm.checks.release.scripted_twins import ScriptedTwins
 
 TASKS = ("list", "export")
 
@@ -98,8 +99,6 @@ class Locust:
             state = State.NEW_COPIES
         elif self.order.target and site.has_worker_copy:
             state = State.OLD_COPIES
-        if self.order.crawls:
-            return self._crawl(state)
         if self.order.target.startswith("old"):
             return Result(1, self.tasks, steps=self._steps(self._respond_in_control, "copy"))
         if self.order.target.startswith("fresh"):
@@ -119,13 +118,6 @@ class Locust:
             site.write_logs(state)
             site.enqueue(state, site.jobs(state))
         return Result(1, self.tasks, steps=steps, revisits=revisits)
-
-    def _crawl(self, state):
-        links = self.site.links(state)
-        if any(status >= 500 for status in links.values()):
-            self.site.write_line("web", "old" if state.has_old_server else "new", "KeyError: 'total'")
-        generated = [Generated(record(path, links[path]), path in self.site.links(State.OLD)) for path in links]
-        return Result(1, (), generated=generated, reached_limit=self.site.crawl_limit)
 
     def _steps(self, respond, place):
         steps = []
@@ -178,9 +170,11 @@ class Site:
     """The old version in an experiment. Gets the names of the fresh parts, and the path."""
     form: object = None
     """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
-    links: object = None
-    """If it is set, the sweeps crawl. Gets the state, and returns the status of each link."""
-    crawl_limit: str = ""
+    app: object = None
+    """If it is set, twins of it are crawled: see `ScriptedTwins`."""
+    data: dict = dataclasses.field(default_factory=dict)
+    twin_failure: object = lambda *_: ""
+    """Gets the state of a twin, and its number among those of that state. Returns why it does not start."""
     has_migration: bool = True
     unstartable: tuple = ()
     """The services and versions whose copies exit at their start after the release, such as "old web"."""
@@ -205,12 +199,14 @@ class Site:
     busy_seconds: range = range(0)
     """When the machine is short of CPU, counted from the start of the update."""
     schema: object = None
+    watch: object = None
     stop: dict = dataclasses.field(default_factory=dict)
 
     def __post_init__(self):
         self.enqueued = []
         self.private_stacks = []
         self.closed = []
+        self.twins = ScriptedTwins(self)
         self.workers = {version: StackTask(version, "worker", version) for version in ("old", "new")}
         self.time = 1.8e9
         self.live = State.OLD
@@ -242,7 +238,7 @@ class Site:
         self._replace_the_cluster()
         limits = Budget.parse(budget) if budget else Budget()
         config = MeasureConfig("test_release", Path(), limits)
-        settings = LoadSettings(locustfile=Path("locustfile.py"), crawl=bool(self.links))
+        settings = LoadSettings(locustfile=Path("locustfile.py"), crawl=bool(self.app))
         records = self.records = [record("/", at=self.advance(0.1)) for _ in range(5)]
         generator = Fake(
             sweeps=Locust(self, self.tasks), outside_duration=contextlib.nullcontext, reader=Fake(records=records.copy)
@@ -267,7 +263,7 @@ class Site:
         )
         tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)
         tables.schemas = None
-        tables.expire_rows = nothing
+        tables.watch = self.watch
         self.sweeps = check.SweepsCheck(tables, None)
         self.sweeps._load = load
         if self.old_tasks:
@@ -340,9 +336,9 @@ class Site:
             is_new = state.versions.is_web_new if service == "web" else state.versions.are_workers_new
             self.write_line(service, "new" if is_new else "old", line, "copy" if state.is_mix and not is_new else "")
 
-    def write_line(self, service, version, line, role=""):
+    def write_line(self, service, version, line, role="", twin=""):
         stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-        number = self.worker_copies if role and service == "worker" else ""
+        number = self.worker_copies if role and service == "worker" else twin
         self.lines.setdefault((service, version, role, number), []).append(f"{stamp} {line}")
 
     def _replace_the_cluster(self):
@@ -380,14 +376,15 @@ class Site:
         replace(stage, "SwarmCopy", self._copy)
         replace(stage, "request_path", lambda *_: [self.services["web"]])
         replace(stage, "published_port", lambda *_: 80)
-        replace(copies, "keep_log", self._read_logs)
-        replace(stack_logs, "read_logs", self._read_logs)
+        replace(copies, "keep_log", self.read_logs)
+        replace(stack_logs, "read_logs", self.read_logs)
         replace(copies, "read_lines", lambda *_: [])
         replace(ContainerFiles, "_added", lambda _: next(written, lasting))
         replace(container_files, "_TEMPORARY_SECONDS", 0)
         readings = Fake(read=lambda: {"cache": StoreReading("task", self.flushes(self.live), is_durable=False)})
         replace(emptied_stores, "StoreReader", lambda *_: readings)
         replace(experiments, "find_parts", lambda *_: Fake(sources=self.parts, servers=["web"]))
+        replace(sweeps, "Twins", lambda *_: self.twins)
         replace(stage, "PrivateStack", self._private_stack)
 
     def _private_stack(self, _cluster, _release, _specs, data):
@@ -395,9 +392,9 @@ class Site:
         address = " ".join(["old" if data.is_old else "fresh", *names])
         servers = mock.Mock(address=address, ids={"web": "copy"})
         if data.is_old:
-            return Fake(start=lambda _: servers, check=nothing, close=nothing)
+            return Fake(start=lambda _: servers, tasks=dict, check=nothing, close=nothing)
         self.private_stacks.append(names)
-        return Fake(start=lambda _: servers, check=nothing, close=lambda: self.closed.append(names))
+        return Fake(start=lambda _: servers, tasks=dict, check=nothing, close=lambda: self.closed.append(names))
 
     def _copy(self, _cluster, _label, _services, specs, *_):
         is_old = specs["web"] == self._spec("web", "old")
@@ -433,12 +430,12 @@ class Site:
         def inspect():
             return {"Spec": self._spec(name, "new" if self.live is State.NEW else "old")}
 
-        service = Fake(name=name, id=name, transitions=[], deployment=Fake(stack=""), inspect=inspect)
+        service = Fake(name=name, id=name, transitions=[], deployment=Fake(stack="", publish={}), inspect=inspect)
         service.tasks = lambda: [_task()]
         service.wait_converged = nothing
         return service
 
-    def _read_logs(self, *_):
+    def read_logs(self, *_):
         for (name, version, role, number), lines in self.lines.items():
             source = LogSource(name, name, f"tasks/{name}{version}{role}{number}", self._spec(name, version), role)
             self.cluster.log_archive.add([bounded_log(source, lines)])

@@ -1,6 +1,7 @@
 """A real Locust process crawls a small site, and the real judge decides on each change of that site."""
 
 import contextlib
+import functools
 import itertools
 import json
 from types import SimpleNamespace
@@ -9,17 +10,13 @@ from urllib.parse import parse_qs
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.judging.judge import judge
-from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
-from pytest_swarm.checks.release.probes.locust.responses import Responses
-from pytest_swarm.checks.release.stages.swarm.site import Scene
-from tests.unit.pytest_swarm.locust_runs import records_in
+from pytest_swarm.checks.release.probes.crawl.generated_rows import GeneratedControl
 from tests.unit.workloads.generator.swarm_loadgen.sweep.swept_site import HEAD, Handler, running, serving
 
 pytestmark = pytest.mark.integration
 
-LINKS = ("/about", "/notes/1", "/notes/2", "/notes/3", "/once", "/broken", "/logout", "/private/a", "/away", "/events")
+LINKS = ("/about", "/notes/1", "/notes/2", "/notes/3", "/broken", "/logout", "/private/a", "/away", "/events")
 FORM = '<form method="post" action="/notes"><input type="hidden" name="token" value="{}"><input name="text"></form>'
 DOCUMENT = {"openapi": "3", "paths": {"/api/orders/{id}": {"get": {}, "delete": {}}, "/api/orders": {"get": {}}}}
 
@@ -57,7 +54,7 @@ class Site(Handler):
         if self.path == "/notes":
             return (303, "") if form["token"] == [server.token] and form["text"] else (403, "")
         others = {"/openapi.json": (200, DOCUMENT), "/api/orders": (200, [{"id": 41}]), "/api/orders/41": (200, {})}
-        others |= {"/once": (200 if server.paths.count("/once") == 1 else 410, "x"), "/broken": (500, "")}
+        others |= {"/broken": (500, "")}
         return (
             others | {"/away": (302, ""), "/saved": (200, "x"), "/api/": (200, {}), "/sitemap.xml": (200, "any page")}
         ).get(self.path, (200, "x") if self.path in LINKS else (404, ""))
@@ -68,13 +65,11 @@ def crawled(folder, head=HEAD):
     with serving() as server:
         server.RequestHandlerClass = Site
         vars(server).update(changes={}, links=LINKS, signed_out=set(), tokens=itertools.count())
-        with running(folder, "", server, head=head) as order:
-            order(cohorts=["first"])
-            orders = []
-            channel = SimpleNamespace(send=orders.append, receive=lambda: order(**vars(orders.pop())))
-            generated = GeneratedRequests(channel, set(), Responses())
-            control = generated.learn(LoadSettings(crawl=True, exclude_paths=["/private/*"]))
-            yield SimpleNamespace(server=server, generated=generated, control=control, folder=folder)
+        with running(folder, "", server, head=head, only_sweeps=True) as order:
+            crawl = functools.partial(order, crawls=True, excluded=["/private/*"])
+            first = crawl(is_control=True)
+            control = GeneratedControl(first.generated, status_only=False, is_first=True)
+            yield SimpleNamespace(server=server, crawl=crawl, first=first, control=control)
 
 
 @pytest.fixture(scope="class")
@@ -85,28 +80,26 @@ def site(tmp_path_factory):
 
 def judged(site, changes, links=LINKS):
     vars(site.server).update(changes=changes, links=links)
-    rows = [row for _ in range(4) for row in site.generated.run(Scene(State.NEW), 1).rows]
-    return [f"{cell.judgment}: {cell.what}" for cell in judge([*site.control, *rows]) if cell.failures]
+    plan = site.control.plan
+    results = enumerate(site.crawl(plan=plan, known=site.first.offered).generated)
+    rows = [row for index, each in results for row in site.control.observe(State.NEW, index, each)]
+    return [f"{cell.judgment}: {cell.what}" for cell in judge([*site.control.rows, *rows]) if cell.failures]
 
 
 class TestOneSite:
     """These share one process, and only one can run at a time."""
 
-    def test_the_control_keeps_what_works_twice(self, site):
+    def test_the_control_keeps_what_works(self, site):
         reads = ["/about", "/api/orders", "/api/orders/*", "/away", "/events", "/notes/*", "/openapi.json", "/saved"]
 
-        assert site.generated.routes == (*(f"GET {path}" for path in reads), "POST /notes")
-        assert site.generated.notes == []
+        assert site.control.routes == {*(f"GET {path}" for path in reads), "POST /notes"}
+        assert site.first.reached_limit == ""
 
-    def test_the_requests_are_harmless(self, site):
+    def test_the_requests_keep_the_session_of_the_first_account(self, site):
         assert judged(site, {}) == []
-        paths = site.server.paths
 
-        assert not {"/logout", "/private/a", "/notes/3"} & set(paths)
-        assert paths.count("/broken") == 1
-        assert {record.path for record in records_in(site.folder / "requests.jsonl")} <= {"/login", "/browse"}
-        # The load has the first account, and the sweep the second.
-        assert {cookie for path, cookie in site.server.seen if path == "/notes"} == {"session=account-2"}
+        assert not {"/logout", "/private/a", "/notes/3"} & set(site.server.paths)
+        assert {cookie for path, cookie in site.server.seen if path == "/notes"} == {"session=account-0"}
 
     @pytest.mark.parametrize(
         ("changes", "links", "expected"),
@@ -120,7 +113,7 @@ class TestOneSite:
             ({"/notes": (200, "<b>Fatal error</b>: x")}, LINKS, ['failed: POST /notes shows "Fatal error"']),
             ({"/notes": (422, "")}, LINKS, []),
             ({"/notes": (429, "")}, LINKS, []),
-            ({"/added": (500, "")}, (*LINKS, "/added"), ["suspect: GET /added returns 500"]),
+            ({"/added": (500, "")}, (*LINKS, "/added"), ["failed: GET /added returns 500"]),
             ({}, (*LINKS, "/added"), []),
         ],
     )
@@ -128,12 +121,8 @@ class TestOneSite:
         assert judged(site, changes, links) == expected
 
 
-def test_a_lost_session_is_renewed_and_a_general_rate_limit_ends_the_requests(tmp_path):
+def test_a_lost_session_is_renewed(tmp_path):
     with crawled(tmp_path, HEAD.replace("(HttpUser)", "(FastHttpUser)")) as site:
-        site.server.signed_out.add("session=account-2")
-        assert judged(site, {"/notes": (500, "")}) == ["failed: POST /notes returns 500"]
+        site.server.signed_out.add("session=account-0")
 
-        site.server.seen.clear()
-        assert judged(site, {"/about": (429, ""), "/browse": (429, "")}) == []
-        assert "/about" not in site.server.paths
-        assert site.generated.notes == ["no further request was generated, because the application limits their rate"]
+        assert judged(site, {"/notes": (500, "")}) == ["failed: POST /notes returns 500"]

@@ -96,8 +96,8 @@ def test_the_button_and_the_base_decide_on_the_target(form, button, path):
         EDIT.format("<button formmethod=dialog>OK</button>"),
     ],
 )
-def test_a_form_is_not_posted(page):
-    assert offered(page)[1] == []
+def test_a_form_is_not_posted_as_a_harmless_one(page):
+    assert all(form.is_dangerous for form in offered(page)[1])
 
 
 @pytest.mark.parametrize(

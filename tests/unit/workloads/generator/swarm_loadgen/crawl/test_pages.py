@@ -26,7 +26,7 @@ def offered(page):
         ('<div hx-get="/rows" data-url="/count"></div><script>get("/feed")</script>', ["/rows", "/count", "/feed"]),
         ('<form action="/search"><input name="q"></form>', ["/search?q=a"]),
         ('<a href="//other.test/">x</a><a href="http://shop.test.other.test/">x</a><a href="http://[">x</a>', []),
-        ('<a href="/bye"><i></i>Sign out</a><a href="/7" data-method="delete">x</a><a href="/logout">x</a>', []),
+        ('<a href="/bye"><i></i>Sign out</a><a href="/users/7" data-method="delete">x</a><a href="/logout">x</a>', []),
         ('<a href="a">x</a><base target="_top"><base href="../app/"><base href="/other/">', ["/app/a"]),
         ('<base href="//other.test/"><a href="/a">x</a><form action="b"></form>', []),
         ('<base href="http://["><a href="a">x</a>', ["/notes/a"]),
@@ -34,7 +34,7 @@ def offered(page):
         ('<a href="/logo.png">x</a><a href="mailto:a@shop.test">x</a>', []),
     ],
 )
-def test_only_harmless_pages_of_the_site_are_links(page, links):
+def test_only_pages_of_the_site_that_keep_the_session_are_links(page, links):
     assert offered(page)[0] == links
 
 
@@ -42,14 +42,27 @@ def test_only_harmless_pages_of_the_site_are_links(page, links):
     "content",
     [
         '<input type="hidden" name="_method" value="DELETE"><button>OK</button>',
-        "<button>Cancel order</button>",
         '<input type="submit" value="Remove">',
         '<button formaction="/notes/7/delete">OK</button>',
-        '<input type="password" name="new"><button>Save</button>',
         '<button class="btn-danger">OK</button>',
     ],
 )
-def test_a_dangerous_form_is_left_out(content):
+def test_a_form_that_deletes_is_dangerous(content):
+    (form,) = offered(f'<form method="post" action="/notes/7">{content}</form>')[1]
+
+    assert form.is_dangerous
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        '<input type="password" name="new"><button>Save</button>',
+        "<button>Delete my account</button>",
+        '<button formaction="/users/7/permissions">Save</button>',
+        "<button>Abmelden</button>",
+    ],
+)
+def test_a_form_that_may_end_the_session_is_left_out(content):
     assert offered(f'<form method="post" action="/notes/7">{content}</form>')[1] == []
 
 
@@ -101,18 +114,7 @@ def test_a_long_list_leaves_room_for_the_rest_of_the_site():
     assert links[-2:] == ["/notes/new", "/cart"]
 
 
-@pytest.mark.parametrize("item", ['<a href="/">', "<form></form>"])
-def test_the_load_can_run_while_the_links_and_forms_of_a_long_page_are_read(item):
-    pauses = []
-
-    Offers(SITE, KnownValues(), lambda: pauses.append(1)).learn(SITE, "text/html", item.encode() * 2000, TODAY)
-
-    assert len(pauses) >= 20
-
-
 def test_taking_every_link_takes_linear_work():
-    """The crawler takes one link after another, without a pause, if the user has excluded them."""
-
     class NothingLeftOut(set):
         lookups = 0
 

@@ -88,6 +88,8 @@ def special(self, number):
         self.order
 """
 REJECTS_A_THIRD_CLIENT = """
+from swarm_loadgen.sweep import visitor
+visitor._RATE_LIMIT_WAITS = (0.01,)
 def special(self, number):
     if len(active) >= 2:
         self.client.get("/limited")

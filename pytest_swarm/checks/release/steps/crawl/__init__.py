@@ -1,0 +1,1 @@
+"""Crawls a twin of each state, with a twin of the old version as the control."""

@@ -1,0 +1,1 @@
+"""The control for lost rows: the old version is released over itself, in a twin."""

@@ -1,0 +1,69 @@
+"""Compares a loss of rows with what a release of the old version over itself deletes, in a twin."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.audits.release.schema import VanishedRows
+from pytest_swarm.checks.schema.lost_values import lost_values
+from pytest_swarm.checks.schema.probes import probes_of
+from pytest_swarm.checks.schema.row_counts import Count, Counts
+from pytest_swarm.checks.schema.row_history import Reading, as_audit, vanished_rows
+from pytest_swarm.stack.database.container_access import Container
+from pytest_swarm.stack.database.schemas import Schemas
+
+
+class Rerelease(NamedTuple):
+    """The readings of a twin, each by service. One that could not be read is missing."""
+
+    unstarted: Mapping[str, Counts]
+    """When only its stores ran."""
+    started: Mapping[str, Counts]
+    aged: Mapping[str, Counts]
+    """After the Locust tasks, and a wait."""
+    migrated: Mapping[str, Counts]
+    restarted: Mapping[str, Counts]
+
+
+def counts_in(containers: Iterable[Container], confidential: Collection[str]) -> dict[str, Counts]:
+    """Find the databases in these containers, and read their rows."""
+    schemas = Schemas(lambda: containers, confidential)
+    schemas.read_before()
+    probes, _ = probes_of(schemas, {name: {} for name in schemas.before})
+    return schemas.read_each({name: probe.counts for name, probe in probes.items()})[0]
+
+
+def is_housekeeping(loss: VanishedRows, readings: Sequence[Reading], control: Rerelease) -> bool:
+    """Whether the old version deletes from that table too, and the release has kept the rows that this one keeps."""
+    unstarted, started, aged, migrated, restarted = (each.get(loss.service, {}) for each in control)
+    steps = [
+        (before, after) for before, after in ((unstarted, started), (aged, migrated), (migrated, restarted)) if after
+    ]
+    of_control = [as_audit(loss.service, each, loss.step) for step in steps for each in lost_values(*step)]
+    name = loss.database, loss.table
+    if not (name in restarted and any(is_like(each, loss) for each in of_control)):
+        return False
+    keys = _untouched(readings[0].counts.get(name), restarted[name])
+    narrowed = [
+        each._replace(counts={**each.counts, name: _only(each.counts[name], keys)}) if name in each.counts else each
+        for each in readings
+    ]
+    return not any(is_like(each, loss) for each in vanished_rows(loss.service, narrowed))
+
+
+def is_like(one: VanishedRows, other: VanishedRows) -> bool:
+    return (one.service, one.database, one.subject) == (other.service, other.database, other.subject)
+
+
+def _untouched(original: Count | None, twin: Count) -> set[str]:
+    """Return the keys of the rows that the stack had before the release, and that its twin still has."""
+    rows = list((twin.sample or {}).items())
+    # New rows push the last ones out of a sample.
+    rows = rows if twin.is_whole else rows[: len(rows) // 2]
+    return {key for key, row in rows if original and (original.sample or {}).get(key) == row}
+
+
+def _only(table: Count, keys: Collection[str]) -> Count:
+    rows = {key: row for key, row in (table.sample or {}).items() if key in keys}
+    return table._replace(rows=len(rows), sample=rows, newest=rows, is_whole=True)

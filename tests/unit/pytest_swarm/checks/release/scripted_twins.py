@@ -1,0 +1,91 @@
+"""Twins of a scripted application, which the real crawler visits without a socket."""
+
+import contextlib
+import copy
+import dataclasses
+import json
+from types import SimpleNamespace as Fake
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.release.probes.crawl.twins import Twin
+from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
+from pytest_swarm.stack.client.versions import CopyFailed
+from swarm_loadgen.record import ClientRecord, Shape
+from swarm_loadgen.sweep.messages import Order, Result
+
+ORIGIN = "http://shop.test"
+
+
+def links_to(*paths):
+    return "".join(f'<a href="{path}">x</a>' for path in paths)
+
+
+class ScriptedTwins:
+    """`site.app` gets a request, and returns a status, a page, or JSON data. Each twin has a copy of `site.data`."""
+
+    def __init__(self, site):
+        self.site = site
+        self.plans = []
+        self.started = []
+        self.requests = []
+
+    def prepare(self):
+        self.site.patch.setenv("LOCUST_SKIP_MONKEY_PATCH", "1")  # or the import lets gevent patch this whole process
+        import locust  # noqa: F401 - it needs the main thread
+
+    def remember(self, order, result):
+        pass
+
+    @contextlib.contextmanager
+    def running(self, state, instrument=None):
+        from swarm_loadgen.crawl.crawler import Crawler
+
+        self.started.append(state)
+        if reason := self.site.twin_failure(state, self.started.count(state)):
+            raise CopyFailed(reason)
+        twin = Fake(state=state, data=copy.deepcopy(self.site.data), number=self.started.count(state), users=0)
+
+        def sign_in():
+            twin.users += 1
+            return Fake(host=ORIGIN), [Fake(request=Fake(method="GET", url=f"{ORIGIN}/", headers={}))]
+
+        crawler = Crawler([sign_in], record=None)
+        version = "old" if state.has_old_server else "new"
+        site = SwarmSite(tasks={f"web{version}copy{state}{twin.number}": "web"})
+        yield Twin(site, lambda order: self._crawl(crawler, twin, order))
+        self.site.read_logs()
+
+    def beside(self, twin, old):
+        return Fake(address="old", tasks={})
+
+    def _crawl(self, crawler, twin, order):
+        from swarm_loadgen.crawl import client, guest
+
+        state = State.OLD_WEB if order.target and twin.state is State.NEW else twin.state
+
+        def send(_, method, url, route, *__, **___):
+            request = Fake(method=method, path=url.removeprefix(ORIGIN), state=state, twin=twin, data=twin.data)
+            self.requests.append(request)
+            return client.Reply(*self._respond(request, url, route))
+
+        self.site.advance(1)
+        self.site.patch.setattr(client.CrawlClient, "send", send)
+        self.site.patch.setattr(guest.gevent, "sleep", self.site.advance)
+        generated, note = (crawler.control if order.is_control else crawler.crawl)(Order.from_json(order.to_json()))
+        result = Result(1, (), reached_limit=note, generated=generated, starts=crawler.starts, offered=crawler.offered)
+        return Result.from_json(result.to_json())
+
+    def _respond(self, request, url, route):
+        result = self.site.app(request)
+        status = result if isinstance(result, int) else 200
+        if status >= 500:
+            twin = request.twin
+            version = "old" if twin.state.has_old_server else "new"
+            self.site.write_line("web", version, "KeyError: 'total'", "copy", f"{twin.state}{twin.number}")
+        path = route.partition(" ")[0].replace("{id}", "*")
+        now = self.site.advance()
+        record = ClientRecord("", "", now - 0.01, 0.0, finished=now, path=path, method=request.method, status=status, shape=Shape())
+        record = dataclasses.replace(record, request_class="answered" if status < 400 else "http-error")
+        if isinstance(result, int | str):
+            return record, url, "text/html", result.encode() if isinstance(result, str) else b""
+        return record, url, "application/json", json.dumps(result).encode()

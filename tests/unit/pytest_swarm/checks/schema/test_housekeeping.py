@@ -1,0 +1,46 @@
+"""Which losses the old version's own release excuses."""
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.schema.housekeeping import Rerelease, is_housekeeping
+from pytest_swarm.checks.schema.row_counts import Count
+from pytest_swarm.checks.schema.row_history import Reading, vanished_rows
+
+VALID = range(100)
+EXPIRED = range(100, 150)
+
+
+def sessions(*groups):
+    rows = [{"id": f"key {key}", "token": f"token {key}"} for group in groups for key in group]
+    return {("shop", "sessions"): Count(("id", "token"), len(rows), key=("id",)).with_rows(rows, None)}
+
+
+def is_excused(left, *control):
+    """The stack's update leaves `left`. The twin has the five readings of `control`."""
+    readings = [Reading(sessions(VALID, EXPIRED))] * 2 + [Reading(left, State.UPDATE)]
+    (loss,) = vanished_rows("db", readings)
+    return is_housekeeping(loss, readings, Rerelease(*({"db": counts} if counts else {} for counts in control)))
+
+
+ALL = sessions(VALID, EXPIRED)
+PURGED = sessions(VALID)
+
+
+@pytest.mark.parametrize(
+    "control",
+    [(ALL, PURGED, PURGED, PURGED, PURGED), (None, ALL, ALL, PURGED, PURGED), (None, ALL, ALL, ALL, PURGED)],
+    ids=["first start", "migration", "restart"],
+)
+def test_rows_that_the_old_version_deletes_too_are_excused_but_no_others_of_their_table(control):
+    assert is_excused(PURGED, *control)
+    assert not is_excused(sessions(VALID[:70]), *control)
+
+
+@pytest.mark.parametrize(
+    "control",
+    [(ALL, ALL, ALL, ALL, ALL), (ALL, ALL, PURGED, PURGED, PURGED), (ALL, ALL, ALL, ALL, None)],
+    ids=["nothing deleted", "deleted by the tasks", "not read"],
+)
+def test_a_control_whose_release_shows_no_loss_excuses_nothing(control):
+    assert not is_excused(PURGED, *control)
