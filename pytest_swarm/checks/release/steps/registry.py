@@ -9,6 +9,7 @@ from pytest_swarm.checks.release.steps.housekeeping.step import HousekeepingStep
 from pytest_swarm.checks.release.steps.mixes.step import MixesStep
 from pytest_swarm.checks.release.steps.rehearsal.step import RehearsalStep
 from pytest_swarm.checks.release.steps.step import LaterStep
+from pytest_swarm.checks.release.steps.witness.step import WitnessStep
 from pytest_swarm.checks.release.steps.worker_stops.step import WorkerStopsStep
 
 STEPS: tuple[type[LaterStep], ...] = (
@@ -16,6 +17,7 @@ STEPS: tuple[type[LaterStep], ...] = (
     WorkerStopsStep,  # it completes the ledger, so the jobs of later steps are not judged
     CrawlStep,  # before the tracer, which repeats its requests
     HousekeepingStep,
+    WitnessStep,
     Tracer,
     RehearsalStep,
     ExperimentsStep,  # last, because nothing that it does is judged

@@ -24,6 +24,7 @@ from swarm_loadgen.http_client import Settings
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.record_files import FLUSH_SECONDS
 from swarm_loadgen.sweep.context import current_sweep
+from swarm_loadgen.sweep.created import CreatedRecords
 from swarm_loadgen.sweep.sweeper import Sweeper
 from swarm_loadgen.user_file.connections import UserConnections
 from swarm_loadgen.user_file.events import record_of_event, url_of
@@ -60,6 +61,7 @@ class Recorder:
         self.errors = TaskErrors(locustfiles.USER_FILE)
         self._reads = Reads(site)
         self.leads = Leads()
+        self.created = CreatedRecords()
         role = locustfiles.ROLE
         self._role = role
         self._records = role.open_records(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
@@ -87,6 +89,7 @@ class Recorder:
         if _load().ports.is_isolated:
             self._reads.on_response(record, event.get("response"))
             self._note_lead(record, event.get("response"))
+            self.created.learn(record, event.get("response"))
         self._records.write(self._connections.complete(record))
 
     def _note_lead(self, record: ClientRecord, response: Any) -> None:
@@ -200,7 +203,7 @@ def start(environment: Environment, **_: Any) -> None:
     environment.events.test_stopping.add_listener(recorder.on_stopping)  # type: ignore[no-untyped-call]
     environment.events.test_stop.add_listener(recorder.on_stop)  # type: ignore[no-untyped-call]
     if locustfiles.ROLE.writes_results and not _load().only_sweeps:
-        sweeper = Sweeper(environment, locustfiles.CONFIG, recorder.leads)
+        sweeper = Sweeper(environment, locustfiles.CONFIG, recorder.leads, recorder.created)
         patches.listen_first(environment.events.test_stop, functools.partial(recorder.wait_for_sweeps, sweeper))
         gevent.spawn(sweeper.serve)
 
@@ -208,7 +211,7 @@ def start(environment: Environment, **_: Any) -> None:
 def sweep_without_load(environment: Environment, **_: Any) -> None:
     """Locust would start its users after this listener."""
     if _load().only_sweeps:
-        Sweeper(environment, locustfiles.CONFIG, Leads()).serve()
+        Sweeper(environment, locustfiles.CONFIG, Leads(), CreatedRecords()).serve()
         os._exit(0)
 
 

@@ -68,6 +68,8 @@ class Order:
     """If it is set, the crawl then explores all other routes and forms."""
     signs_in: bool = False
     """Whether new users run the tasks first, as for the first crawl."""
+    reads_back: bool = False
+    """Whether to read the records that the users have created instead, except at the `excluded` paths."""
     only_reads: bool = False
     """Whether it explores no forms."""
     keeps_bodies: bool = False
@@ -157,6 +159,15 @@ class Generated:
         return self.records[0]
 
 
+class ReadRecord(NamedTuple):
+    """One attempt to read a record that a request to `route` has `created` at some time."""
+
+    route: str
+    way: str
+    created: float
+    is_found: bool
+
+
 @dataclasses.dataclass(frozen=True)
 class Result:
     number: int
@@ -175,6 +186,9 @@ class Result:
     """The reads of the Locust tasks, with which a crawl begins."""
     leads: Sequence[Offer] = dataclasses.field(default=(), repr=False)
     """After the load, its reads that a crawl should begin with."""
+    has_records: bool = False
+    """After the load, whether its users have created records that may be read back."""
+    records: Sequence[ReadRecord] = ()
     offered: Sequence[str] = ()
     """All routes and forms that the crawl has seen."""
     secrets: Sequence[str] = dataclasses.field(default=(), repr=False)
@@ -195,6 +209,7 @@ class Result:
             sent["offer"] = Offer(*sent["offer"])
             sent["records"] = [ClientRecord.from_json(record) for record in sent["records"]]
         fields |= {name: [Generated(**sent) for sent in fields[name]] for name in ("generated", "starts")}
+        fields["records"] = [ReadRecord(*read) for read in fields["records"]]
         fields["leads"] = [Offer(*offer) for offer in fields["leads"]]
         fields["steps"] = [Step(**step) for step in fields["steps"]]
         fields["revisits"] = [Revisit(**revisit) for revisit in fields["revisits"]]

@@ -30,6 +30,7 @@ from swarm_loadgen.crawl.leads import Leads
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
+from swarm_loadgen.sweep.created import CreatedRecords
 from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Offer, Order, Result, Step
 from swarm_loadgen.sweep.repetitions import Repetitions
 from swarm_loadgen.sweep.revisits import Revisits
@@ -66,7 +67,8 @@ class _OutOfTime(Exception):
 
 
 class Sweeper:
-    def __init__(self, environment: Environment, config: Config, leads: Leads) -> None:
+    def __init__(self, environment: Environment, config: Config, leads: Leads, created: CreatedRecords) -> None:
+        self._created = created
         self._leads = leads
         self._environment = environment
         self._load = cast(UserLocustfile, config.workload)
@@ -155,6 +157,8 @@ class Sweeper:
         target = parse_target(order.target) if order.target else None
         if order.crawls:
             return self._crawl(order, target)
+        if order.reads_back:
+            return self._read_back(order, target)
         if order.repeated or self._repetitions is not None:
             return Result(order.number, (), steps=self._repeat(order, target), secrets=SENT.values())
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
@@ -172,6 +176,7 @@ class Sweeper:
             own_loops=[user.__name__ for user in self._environment.user_classes if user.run is not User.run],
             steps=[step for visitor in visitors for step in visitor.steps],
             revisits=sorted(self._revisits.results, key=lambda each: each.number) if order.revisits else (),
+            has_records=order.follows_load and bool(self._created),
             leads=list(self._offers_of_leads()) if order.follows_load else (),
             secrets=SENT.values(),
         )
@@ -198,6 +203,14 @@ class Sweeper:
             offered=self._crawler.offered,
             secrets=SENT.values(),
         )
+
+    def _read_back(self, order: Order, target: Target | None) -> Result:
+        warnings.simplefilter("ignore", InsecureRequestWarning)
+        running = spawn_in(
+            SweepContext(lambda **_: None, target), lambda: list(self._created.read_back(order.excluded))
+        )
+        _await([running], 1, order)
+        return Result(order.number, (), records=running.get())
 
     def _sign_in(self, tree: Node) -> tuple[Any, list[Any]]:
         """Run the tasks as a new user. Return it, and its successful responses."""
@@ -322,6 +335,8 @@ class Sweeper:
     def _record_of_step(self, step: Step, event: Mapping[str, Any]) -> ClientRecord:
         record = self._record(event)
         response = event.get("response")
+        if not (self._order.target or self._has_load_ended.is_set()):
+            self._created.learn(record, response)
         if self._order.is_control and shows_limit(record, response):
             self._shares.forbid()
             for visitor in (visitor for part, visitor in self._visitors.items() if part.share):

@@ -25,6 +25,7 @@ from pytest_swarm.checks.release.stages.swarm.snapshot import Snapshot
 from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
 from pytest_swarm.load.project.scan import LocustProject
 from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed
+from pytest_swarm.stack.members import running_roles
 from swarm_loadgen.sweep.messages import Order, Result
 
 _START_PHASES = 3
@@ -90,7 +91,7 @@ class Twins:
         blueprint = self._blueprint(stack.release.changes if state.has_old_server else ())
         assert isinstance(self._source, TwinSource)
         snapshot, project, settings = self._source
-        deadline = time.monotonic() + _START_PHASES * START_SECONDS * stack.cluster.limit_factor
+        deadline = self._deadline()
         is_migrated = state is not State.OLD
         data = PrivateData(
             self._parts, tuple(self._parts.sources), state.has_old_server, deadline, snapshot, is_migrated, on_stores
@@ -107,6 +108,17 @@ class Twins:
             file.start(site.data.addresses())
             yield Twin(site, functools.partial(self._send, file))
 
+    @contextlib.contextmanager
+    def of_now(self) -> Iterator[SwarmSite]:
+        """Run a twin of the servers and the data as they are now, without workers and without a Locust process."""
+        stack = self._stack
+        parts = dataclasses.replace(self._parts, helpers=())
+        with contextlib.closing(Snapshot(stack.cluster)) as snapshot:
+            snapshot.take(stack.release.services, running_roles(stack.release.services).stores)
+            data = PrivateData(parts, tuple(parts.sources), False, self._deadline(), snapshot)
+            with self._stage.enter(Blueprint("a twin", tuple(parts.servers), data=data)) as site:
+                yield site
+
     def beside(self, twin: Twin, old: Collection[str]) -> SwarmSite:
         """Start further servers on a twin's data. Those that are not `old` have the new version."""
         return self._stage.serve_beside(twin.site, self._blueprint(old))
@@ -114,6 +126,9 @@ class Twins:
     def restart(self, twin: Twin) -> SwarmSite:
         """Stop the servers and the workers of an old twin, and start new tasks of them."""
         return self._stage.serve_beside(twin.site, self._blueprint(self._stack.release.changes), replaces=True)
+
+    def _deadline(self) -> float:
+        return time.monotonic() + _START_PHASES * START_SECONDS * self._stack.cluster.limit_factor
 
     def _blueprint(self, old: Collection[str]) -> Blueprint:
         release = self._stack.release

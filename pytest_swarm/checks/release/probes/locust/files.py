@@ -35,6 +35,7 @@ from swarm_loadgen.sweep.messages import (
     TASK_SECONDS,
     Offer,
     Order,
+    ReadRecord,
     Result,
     Revisit,
     Step,
@@ -97,6 +98,7 @@ class LocustFiles:
         self.early_failures: list[EarlyFailure] = []
         self.reached_limits: list[str] = []
         self.leads: Sequence[Offer] = ()
+        self.has_records = False
 
     @property
     def tasks(self) -> list[str]:
@@ -298,7 +300,13 @@ class LocustFiles:
     def wait_for_users(self) -> None:
         """Wait until the load's users have ended."""
         self._new.channel.send(Order(follows_load=True))
-        self.leads = self._new.channel.receive().leads
+        result = self._new.channel.receive()
+        self.leads = result.leads
+        self.has_records = result.has_records
+
+    def read_back(self, target: str, excluded: Sequence[str]) -> Sequence[ReadRecord]:
+        self._new.channel.send(Order(reads_back=True, target=target, excluded=excluded))
+        return self._new.channel.receive().records
 
     def _observe(self, state: State, file: _File, result: Result, visitors: dict[str, Visitor]) -> Iterator[Row]:
         return observe_steps(state, result.steps, visitors, file.control, is_of_old_file=file.is_old)

@@ -56,7 +56,7 @@ from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.json_shape import json_shape
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord, Shape
-from swarm_loadgen.sweep.messages import Result, Revisit, Step
+from swarm_loadgen.sweep.messages import ReadRecord, Result, Revisit, Step
 from tests.unit.pytest_swarm.books import busy_samples
 from tests.unit.pytest_swarm.checks.release.scripted_twins import ScriptedTwins
 
@@ -99,6 +99,11 @@ class Locust:
             state = State.NEW_COPIES
         elif self.order.target and site.has_worker_copy:
             state = State.OLD_COPIES
+        if self.order.reads_back:
+            update = site.cluster.operations[-1]
+            times = (1.8e9, update.started + 0.1, update.finished + 0.0001)
+            found = [(time, sign == "+") for time, own in zip(times, site.read_back, strict=True) for sign in own]
+            return Result(1, (), records=[ReadRecord("POST /notes", "its id", *each) for each in found])
         if self.order.target.startswith("old"):
             return Result(1, self.tasks, steps=self._steps(self._respond_in_control, "copy"))
         if self.order.target.startswith("fresh"):
@@ -117,7 +122,7 @@ class Locust:
         if steps:
             site.write_logs(state)
             site.enqueue(state, site.jobs(state))
-        return Result(1, self.tasks, steps=steps, revisits=revisits)
+        return Result(1, self.tasks, steps=steps, revisits=revisits, has_records=bool(site.read_back))
 
     def _steps(self, respond, place):
         steps = []
@@ -172,6 +177,8 @@ class Site:
     """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
     app: object = None
     """If it is set, twins of it are crawled: see `ScriptedTwins`."""
+    read_back: tuple = ()
+    """Whether each record is found, as + or -: those from before the update, during it, and after it."""
     data: dict = dataclasses.field(default_factory=dict)
     twin_failure: object = lambda *_: ""
     """Gets the state of a twin, and its number among those of that state. Returns why it does not start."""

@@ -55,6 +55,9 @@ class ScriptedTwins:
         yield Twin(site, lambda order: self._crawl(crawler, twin, order))
         self.site.read_logs()
 
+    def of_now(self):
+        return contextlib.nullcontext(Fake(address="twin"))
+
     def beside(self, twin, old):
         return Fake(address="old", tasks={})
 
@@ -84,7 +87,9 @@ class ScriptedTwins:
             self.site.write_line("web", version, "KeyError: 'total'", "copy", f"{twin.state}{twin.number}")
         path = route.partition(" ")[0].replace("{id}", "*")
         now = self.site.advance()
-        record = ClientRecord("", "", now - 0.01, 0.0, finished=now, path=path, method=request.method, status=status, shape=Shape())
+        record = ClientRecord(
+            "", "", now - 0.01, 0.0, finished=now, path=path, method=request.method, status=status, shape=Shape()
+        )
         record = dataclasses.replace(record, request_class="answered" if status < 400 else "http-error")
         if isinstance(result, int | str):
             return record, url, "text/html", result.encode() if isinstance(result, str) else b""
