@@ -98,13 +98,14 @@ class ContainerLauncher:
     def confidential(self) -> set[str]:
         return self._cluster.confidential
 
-    def prepare(self, environment: Mapping[str, str]) -> None:
+    def prepare(self, environment: Mapping[str, str], *, has_control: bool = True) -> None:
         """Start the containers, so that Locust is imported while the caller deploys services, or waits for them.
 
         `environment` is for a user's file, which runs only after `start`.
         """
         _create_empty(self._files)
-        self._control_start = self._threads.submit(self._control.start)
+        if has_control:
+            self._control_start = self._threads.submit(self._control.start)
         if self._copy is None:
             self._locust_start = self._threads.submit(self._run_builtin)
         else:

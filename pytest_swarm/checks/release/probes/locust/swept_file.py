@@ -70,7 +70,7 @@ class SweptFile:
     def prepare(self) -> None:
         """Start to import Locust. The file itself runs only at `start`."""
         self._results.mkdir(parents=True, exist_ok=True)
-        self._launcher.prepare(self._settings.env)
+        self._launcher.prepare(self._settings.env, has_control=False)
 
     def start(self, twin: Mapping[int, str] | None = None) -> None:
         """Return when the file has been imported, and its listeners have run. Raises SweepFailed.

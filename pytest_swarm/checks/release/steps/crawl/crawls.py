@@ -37,8 +37,16 @@ class Crawls:
         self.first = first
         self._status_only = status_only
         self.controls = {0: GeneratedControl(first.generated, status_only=status_only, is_first=True)}
-        self.later: list[Crawl] = []
+        self._later: list[Crawl] = []
         self._failed_again: set[tuple[int, int, str]] = set()
+
+    @property
+    def later(self) -> list[Crawl]:
+        """The crawls of the release's states, in an order that does not depend on their timing."""
+        return sorted(self._later, key=lambda crawl: (crawl.number, crawl.state))
+
+    def add(self, crawl: Crawl) -> None:
+        self._later.append(crawl)
 
     def add_control(self, number: int, result: Result) -> None:
         self.controls[number] = GeneratedControl(result.generated, status_only=self._status_only, is_first=False)

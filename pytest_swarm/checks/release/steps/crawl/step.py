@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from typing import NamedTuple
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, wait
+from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -25,11 +26,14 @@ from pytest_swarm.checks.release.steps.crawl.crawls import Crawl, Crawls
 from pytest_swarm.checks.release.steps.crawl.problems import CrawlExplainer
 from pytest_swarm.checks.release.steps.step import LaterStep, SweptRelease
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS, CopyFailed
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.sweep.messages import Order, Result
+
+_Value = TypeVar("_Value")
 
 
 class _Visit(NamedTuple):
@@ -51,8 +55,8 @@ class CrawlStep(LaterStep):
         self._logs = swept.stack.observer(StackLogs)
         self._mixes: list[Scene] = []
         self._crawls: Crawls | None = None
-        self._visits: list[_Visit] = []
-        """One for each later crawl."""
+        self._visits: dict[tuple[State, int], _Visit] = {}
+        """By the state and the number of each later crawl."""
         self._old_tasks: dict[str, str] = {}
         """The tasks of the controls' twins."""
         self._changed: tuple[ChangedResponses, ...] | None = None
@@ -105,15 +109,13 @@ class CrawlStep(LaterStep):
         return list(first.values())
 
     def _crawl_all(self, states: Sequence[State]) -> None:
-        """The twins start at once, but are crawled one by one, so that none slows another down."""
         self._twins.prepare()
         twins = {state: contextlib.ExitStack() for state in (State.OLD, *states)}
         try:
-            with ThreadPoolExecutor(len(twins)) as pool:
-                starts = {state: pool.submit(twins[state].enter_context, self._twins.running(state)) for state in twins}
-            self._crawl_each(starts)
+            self._crawl_each(_at_once(twins, lambda state: twins[state].enter_context(self._twins.running(state))))
         finally:
-            _close(twins.values())
+            for closed in _at_once(twins, lambda state: twins[state].close()).values():
+                closed.result()
 
     def _crawl_each(self, starts: Mapping[State, Future[Twin]]) -> None:
         old = starts[State.OLD].result()
@@ -121,35 +123,40 @@ class CrawlStep(LaterStep):
         crawls = self._crawls = Crawls(first, status_only=self._stack.load.workload.status_only)
         self._old_tasks |= old.site.tasks
         self._observe_first(State.OLD, first)
-        plan = crawls.controls[0].plan
-        twins = {}
-        for state in [state for state in starts if state is not State.OLD]:
-            with self._attempt(state):
-                twin = starts[state].result()
-                order = Order(plan=plan, known=first.offered if state is State.NEW else None, keeps_bodies=True)
-                self._observe_first(state, self._send(crawls, twin, Scene(state), 0, order))
-                twins[state] = twin
-        for number, mix in enumerate(self._mixes if State.NEW in twins else (), 1):
-            with self._attempt(mix.state):
-                site = self._twins.beside(twins[State.NEW], mix.old_servers)
-                scene = Scene(mix.state, site, has_overlap=mix.has_overlap)
-                self._send(crawls, twins[State.NEW], scene, number, Order(plan=plan, target=site.address))
+        states = [state for state in starts if state is not State.OLD]
+        self._in_each(states, lambda state: self._follow(crawls, state, starts[state].result()))
         # What works only once fails in a further crawl of the old version too.
         for number in range(1, max(crawls.suspects(), default=(0, 0))[0] + 1):
             crawls.add_control(number, old.crawl(Order(plan=[each.offer for each in first.generated])))
         last = len(self._mixes) + 1
         crawls.add_control(last, old.crawl(Order(is_control=True, destroys=True)))
-        for state, twin in twins.items():
+        order = Order(plan=crawls.controls[last].plan, destroys=True)
+        crawled = [state for state in states if crawls.first_of(state)]
+        self._in_each(crawled, lambda state: self._send(crawls, starts[state].result(), Scene(state), last, order))
+
+    def _in_each(self, states: Sequence[State], action: Callable[[State], object]) -> None:
+        for state, done in _at_once(states, action).items():
             with self._attempt(state):
-                self._send(crawls, twin, Scene(state), last, Order(plan=crawls.controls[last].plan, destroys=True))
+                done.result()
+
+    def _follow(self, crawls: Crawls, state: State, twin: Twin) -> None:
+        """Send a twin the control's requests, and send the new version's twin those of each mix too."""
+        plan = crawls.controls[0].plan
+        order = Order(plan=plan, known=crawls.first.offered if state is State.NEW else None, keeps_bodies=True)
+        self._observe_first(state, self._send(crawls, twin, Scene(state), 0, order))
+        for number, mix in enumerate(self._mixes if state is State.NEW else (), 1):
+            with self._attempt(mix.state):
+                site = self._twins.beside(twin, mix.old_servers)
+                scene = Scene(mix.state, site, has_overlap=mix.has_overlap)
+                self._send(crawls, twin, scene, number, Order(plan=plan, target=site.address))
 
     def _send(self, crawls: Crawls, twin: Twin, scene: Scene, number: int, order: Order) -> Result:
         began = clock.now()
         result = twin.crawl(order)
-        crawls.later.append(Crawl(scene.state, number, result))
+        crawls.add(Crawl(scene.state, number, result))
         # The jobs of the last crawl may end later.
         ended = math.inf if order.destroys else clock.now() + LOG_DELAY_SECONDS
-        self._visits.append(_Visit(scene, {**twin.site.tasks, **scene.site.tasks}, began, ended))
+        self._visits[scene.state, number] = _Visit(scene, {**twin.site.tasks, **scene.site.tasks}, began, ended)
         if scene.state is State.NEW:
             self._twins.remember(order, result)
         if left := len(order.plan[len(result.generated) :]):
@@ -179,7 +186,8 @@ class CrawlStep(LaterStep):
         except sweep_errors() as error:
             excuse = f"its control has no result: {one_line(error)}"
         self._table.extend(self._logs.of_twin(self._old_tasks, SweepAttempt(State.OLD, 0.0)))
-        for crawl, visit in zip(crawls.later, self._visits, strict=True):
+        for crawl in crawls.later:
+            visit = self._visits[crawl.state, crawl.number]
             rows = [row for _, row in crawls.rows(crawl)]
             failed = [row for row in rows if row.failures]
             if failed and excuse:
@@ -218,6 +226,8 @@ class CrawlStep(LaterStep):
                 self._interruption = self._interruption or reason
 
 
-def _close(twins: Iterable[contextlib.ExitStack]) -> None:
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(contextlib.ExitStack.close, twins))
+def _at_once(states: Iterable[State], action: Callable[[State], _Value]) -> dict[State, Future[_Value]]:
+    """Return when the action has ended for each state. An interruption does not wait for that."""
+    futures = {state: in_background(functools.partial(action, state), "twin") for state in states}
+    wait(futures.values())
+    return futures

@@ -4,6 +4,7 @@ import contextlib
 import copy
 import dataclasses
 import json
+import threading
 from types import SimpleNamespace as Fake
 
 from pytest_swarm.analysis.audits.release.states import State
@@ -28,6 +29,7 @@ class ScriptedTwins:
         self.plans = []
         self.started = []
         self.requests = []
+        self._lock = threading.Lock()
 
     def prepare(self):
         self.site.patch.setenv("LOCUST_SKIP_MONKEY_PATCH", "1")  # or the import lets gevent patch this whole process
@@ -52,14 +54,19 @@ class ScriptedTwins:
         crawler = Crawler([sign_in], record=None)
         version = "old" if state.has_old_server else "new"
         site = SwarmSite(tasks={f"web{version}copy{state}{twin.number}": "web"})
-        yield Twin(site, lambda order: self._crawl(crawler, twin, order))
-        self.site.read_logs()
+        yield Twin(site, lambda order: self._alone(self._crawl, crawler, twin, order))
+        self._alone(self.site.read_logs)
 
     def of_now(self):
         return contextlib.nullcontext(Fake(address="twin"))
 
     def beside(self, twin, old):
         return Fake(address="old", tasks={})
+
+    def _alone(self, function, *arguments):
+        """The twins share one clock, and one client."""
+        with self._lock:
+            return function(*arguments)
 
     def _crawl(self, crawler, twin, order):
         from swarm_loadgen.crawl import client, guest
