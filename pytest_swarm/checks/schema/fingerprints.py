@@ -1,17 +1,13 @@
-"""How many rows of a table are read, and the salted hashes that stand for their values.
+"""How many rows of a table are read, and the salted hashes that stand for their values. Pure.
 
-This also runs on a node, so it uses only the standard library. There, `main` hashes what a server's client prints.
+This also runs on a node, so it uses only the standard library.
 """
 
 from __future__ import annotations
 
 import functools
 import hashlib
-import json
-import os
 import re
-import subprocess
-import sys
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
@@ -87,13 +83,3 @@ def without_values(output: str, salt: str) -> str:
     """Replace each hexadecimal string in the complete lines of a client's output with its fingerprint."""
     lines = output[: output.rfind("\n") + 1]
     return _HEX_STRING.sub(lambda found: f'"{fingerprint(bytes.fromhex(found[1]), salt)}"', lines)
-
-
-def main() -> None:
-    """Run the client of the `PLAN`, and pass on its result without the values."""
-    plan = json.loads(os.environ["PLAN"])
-    environment = {"PATH": os.environ["PATH"], **plan["environment"]}
-    done = subprocess.run(plan["command"], env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False)
-    sys.stdout.write(without_values(done.stdout.decode(errors="replace"), plan["salt"]))
-    sys.stderr.buffer.write(done.stderr)
-    sys.exit(done.returncode)

@@ -11,12 +11,12 @@ from typing import NamedTuple
 
 from pytest_swarm.checks.schema.row_counts import Count, Counts, Rows, TableName
 from pytest_swarm.checks.schema.row_matches import CERTAIN_OVERLAP, are_comparable, copies_in, gone_keys, twins_in
-from pytest_swarm.checks.schema.value_search import Pair, count_nowhere, is_plausible
+from pytest_swarm.checks.schema.value_search import RowPair, count_nowhere, is_plausible
 
 _DROPPED = Count((), 0, sample={}, is_whole=True)
 
 
-class Loss(NamedTuple):
+class DataLoss(NamedTuple):
     """The rows that a table has lost, or the values that one of its columns has."""
 
     name: TableName
@@ -29,7 +29,7 @@ class Loss(NamedTuple):
     is_dropped: bool
 
 
-def lost_values(before: Counts, after: Counts, original: Counts | None = None) -> Iterator[Loss]:
+def lost_values(before: Counts, after: Counts, original: Counts | None = None) -> Iterator[DataLoss]:
     """Yield the losses between two readings. An earlier step may have made copies since the `original` reading."""
     for name, old in sorted(before.items()):
         if old.rows and old != after.get(name) and after.get(name, _DROPPED).rows is not None:
@@ -50,22 +50,22 @@ class _Comparison:
         self.is_dropped = self.name not in self.after
         self.rows = self.old.sample or {}
 
-    def losses(self) -> Iterator[Loss]:
+    def losses(self) -> Iterator[DataLoss]:
         stayed, gone = self._split_rows()
         moved, lost = self._follow(gone)
         if lost:
-            yield Loss(self.name, "", self.old.rows or 0, self.new.rows or 0, lost, self.is_dropped)
+            yield DataLoss(self.name, "", self.old.rows or 0, self.new.rows or 0, lost, self.is_dropped)
         # Beside lost rows, those that seem to have moved may only resemble others.
         pairs = [*self._paired(stayed).values(), *(() if lost else moved.values())]
         if any(pair.old != pair.new for pair in pairs):
             yield from filter(None, (self._loss_of(column, pairs) for column in self.old.values))
 
-    def _paired(self, found: Rows, *, is_written: bool = True) -> dict[str, Pair]:
-        """Pair rows with what has become of them. Only a row that the release has written can hold a conversion."""
+    def _paired(self, found: Rows, *, is_written: bool = True) -> dict[str, RowPair]:
+        """RowPair rows with what has become of them. Only a row that the release has written can hold a conversion."""
         if is_written:
-            return {key: Pair(self.rows[key], row) for key, row in found.items()}
+            return {key: RowPair(self.rows[key], row) for key, row in found.items()}
         apart = {key: {f"other {column}": value for column, value in row.items()} for key, row in found.items()}
-        return {key: Pair({**self.rows[key], **row}, row) for key, row in apart.items()}
+        return {key: RowPair({**self.rows[key], **row}, row) for key, row in apart.items()}
 
     def _split_rows(self) -> tuple[Rows, Rows]:
         """Return what has become of the rows that are still in the table, and the rows that may not be."""
@@ -80,7 +80,7 @@ class _Comparison:
         has_shrunk = (self.new.rows or 0) < (self.old.rows or 0)
         return stayed, {key: row for key, row in self.rows.items() if has_shrunk and key not in stayed}
 
-    def _follow(self, gone: Rows) -> tuple[dict[str, Pair], int]:
+    def _follow(self, gone: Rows) -> tuple[dict[str, RowPair], int]:
         """Return the copies of the rows that have left the table, and how many rows are nowhere."""
         shrinkage = (self.old.rows or 0) - (self.new.rows or 0)
         if not gone and shrinkage <= 0:
@@ -130,7 +130,7 @@ class _Comparison:
     def _is_fresh(self, name: TableName) -> bool:
         return not self.original.get(name, _DROPPED).rows
 
-    def _loss_of(self, column: str, pairs: Sequence[Pair]) -> Loss | None:
+    def _loss_of(self, column: str, pairs: Sequence[RowPair]) -> DataLoss | None:
         is_gone = column not in self.new.columns
         if is_gone and len({row.get(column) for row in self.rows.values()}) == 1:
             return None  # a constant holds no data
@@ -139,7 +139,7 @@ class _Comparison:
         used = [table for name, table in others.items() if not self._is_fresh(name)]
         lost = count_nowhere(self.old, column, pairs, fresh, used)
         had = sum(column in pair.old for pair in pairs)
-        return Loss(self.name, column, had, had - lost, lost, is_gone and self.old.has_schema) if lost else None
+        return DataLoss(self.name, column, had, had - lost, lost, is_gone and self.old.has_schema) if lost else None
 
 
 def _added(known: Count, table: Count) -> Rows:

@@ -10,7 +10,15 @@ import sqlite3
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
-from pytest_swarm.checks.schema import fingerprints, locks, mongo_rows, row_counts, sample_queries, sqlite_rows
+from pytest_swarm.checks.schema import (
+    fingerprints,
+    hashed_client,
+    locks,
+    mongo_rows,
+    row_counts,
+    sample_queries,
+    sqlite_rows,
+)
 from pytest_swarm.checks.schema.fingerprints import SampledTable
 from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
 from pytest_swarm.runtime.one_line import one_line
@@ -142,7 +150,7 @@ class ServerProbe:
             output = container.run(command, environment)
             return output._replace(text=fingerprints.without_values(output.text, _SALT))
         plan = {"command": container.exec_command(command, environment), "environment": environment, "salt": _SALT}
-        return container.run_on_node([fingerprints.__name__], plan)
+        return container.run_on_node([fingerprints.__name__, hashed_client.__name__], plan)
 
     def queries(self) -> list[locks.ServerSession]:
         running = locks.running_queries(self._sessions())

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.release.schema import RewrittenValues, StrandedRows, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.fingerprints import Row
-from pytest_swarm.checks.schema.lost_values import Loss, lost_values
+from pytest_swarm.checks.schema.lost_values import DataLoss, lost_values
 from pytest_swarm.checks.schema.row_counts import Count, Counts, Rows, TableName
 from pytest_swarm.checks.schema.row_matches import are_comparable
 from pytest_swarm.stack.database.catalog import name_of
@@ -35,7 +35,7 @@ class Reading(NamedTuple):
 def vanished_rows(service: str, readings: Sequence[Reading]) -> Iterator[VanishedRows]:
     """Yield the tables and columns from which a step has taken more than the steady times explain."""
     usual = Counter[tuple[TableName, str]]()
-    suspects: list[tuple[Loss, State]] = []
+    suspects: list[tuple[DataLoss, State]] = []
     step = None
     original: Counts = {}
     for number, (before, after) in enumerate(itertools.pairwise(readings)):
@@ -65,7 +65,7 @@ def vanished_rows(service: str, readings: Sequence[Reading]) -> Iterator[Vanishe
     yield from reported.values()
 
 
-def as_audit(service: str, loss: Loss, step: State) -> VanishedRows:
+def as_audit(service: str, loss: DataLoss, step: State) -> VanishedRows:
     return VanishedRows(
         service=service,
         database=loss.name[0],
@@ -90,7 +90,7 @@ def _settled(table: Count, earlier: Count | None) -> Count:
     return table._replace(rows=rows, sample={key: row for key, row in (table.sample or {}).items() if key in known})
 
 
-def _is_unusual(loss: Loss, step: State, usual: int) -> bool:
+def _is_unusual(loss: DataLoss, step: State, usual: int) -> bool:
     if not loss.column:
         is_routine = usual > 0 or loss.has >= loss.had
     elif loss.is_dropped and (step is State.MIGRATION or not loss.has):
@@ -104,7 +104,7 @@ def _is_unusual(loss: Loss, step: State, usual: int) -> bool:
     return loss.gone >= (max(_FEW_ROWS, _USUAL_FACTOR * usual) if is_routine else 1)
 
 
-def _undoes_the_release(loss: Loss, step: State, original: Counts) -> bool:
+def _undoes_the_release(loss: DataLoss, step: State, original: Counts) -> bool:
     """Whether a rollback has dropped a table or a column that the release had added."""
     table = original.get(loss.name)
     is_added = table is None or (bool(loss.column) and loss.column not in table.columns)

@@ -17,7 +17,7 @@ _REPEATS = 10
 _FEWEST_FOUND = 3
 
 
-class Pair(NamedTuple):
+class RowPair(NamedTuple):
     """A row before and after a step."""
 
     old: Row
@@ -25,7 +25,7 @@ class Pair(NamedTuple):
 
 
 def count_nowhere(
-    table: Count, column: str, pairs: Sequence[Pair], fresh: Sequence[Count], used: Sequence[Count]
+    table: Count, column: str, pairs: Sequence[RowPair], fresh: Sequence[Count], used: Sequence[Count]
 ) -> int:
     """Return how many values have left a column, and are in no other place.
 
@@ -49,7 +49,7 @@ def count_nowhere(
     return fewest
 
 
-def _erased_in(column: str, pairs: Sequence[Pair]) -> list[Pair]:
+def _erased_in(column: str, pairs: Sequence[RowPair]) -> list[RowPair]:
     """Return the rows whose value has become empty, or the constant that has replaced different values."""
     changed = [pair for pair in pairs if column in pair.old and pair.new.get(column) != pair.old[column]]
     written = Counter(pair.new[column] for pair in changed if column in pair.new)
@@ -62,7 +62,7 @@ def _erased_in(column: str, pairs: Sequence[Pair]) -> list[Pair]:
     return [pair for pair in changed if column not in pair.new]
 
 
-def _beside(column: str, erased: Sequence[Pair], pairs: Sequence[Pair], keys: Collection[str]) -> Iterator[int]:
+def _beside(column: str, erased: Sequence[RowPair], pairs: Sequence[RowPair], keys: Collection[str]) -> Iterator[int]:
     """Try each other column as a translation, with one value for each old one, as after a conversion.
 
     Any two columns of unique values fit. So the other must be equal, or written by this step, or they must repeat.
@@ -80,13 +80,13 @@ def _beside(column: str, erased: Sequence[Pair], pairs: Sequence[Pair], keys: Co
                 yield sum(translation[pair.old[column]] != pair.new.get(other) for pair in erased)
 
 
-def _is_written(column: str, pairs: Sequence[Pair]) -> bool:
+def _is_written(column: str, pairs: Sequence[RowPair]) -> bool:
     """Whether a step has computed the values of a column, which it has neither kept nor copied from another."""
     sources = {column, *(name for pair in pairs for name in pair.old)}
     return all(sum(new.get(column) == old.get(name) for old, new in pairs) < _MOST * len(pairs) for name in sources)
 
 
-def _in_own_rows(column: str, erased: Sequence[Pair]) -> Iterator[int]:
+def _in_own_rows(column: str, erased: Sequence[RowPair]) -> Iterator[int]:
     """Look for each value's words in its row, as after a split or a merge. The control is another row's value."""
     wanted = [words_of(pair.old[column]) for pair in erased]
     offered = [frozenset().union(*map(words_of, pair.new.values())) for pair in erased]
@@ -96,7 +96,7 @@ def _in_own_rows(column: str, erased: Sequence[Pair]) -> Iterator[int]:
         yield sum(not own <= words for own, words in zip(wanted, offered, strict=True))
 
 
-def _in_fresh_tables(column: str, erased: Sequence[Pair], fresh: Iterable[Count]) -> Iterator[int]:
+def _in_fresh_tables(column: str, erased: Sequence[RowPair], fresh: Iterable[Count]) -> Iterator[int]:
     """Look for the words of a list in the rows of a new table. Single words, as of a flag, would be there by chance."""
     wanted = [words_of(pair.old[column]) for pair in erased]
     for table in fresh if any(len(words) > 1 for words in wanted) else ():
@@ -105,7 +105,7 @@ def _in_fresh_tables(column: str, erased: Sequence[Pair], fresh: Iterable[Count]
         yield sum(not words <= offered for words in wanted)
 
 
-def _in_linked_rows(table: Count, column: str, erased: Sequence[Pair], other: Count) -> Iterator[int]:
+def _in_linked_rows(table: Count, column: str, erased: Sequence[RowPair], other: Count) -> Iterator[int]:
     """Look for each value in the rows of another table that have its row's key, or that a value of its row names."""
     rows = list((other.sample or {}).values())
     values = {pair.old[column] for pair in erased}

@@ -8,7 +8,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from pytest_swarm.checks.schema import fingerprints
+from pytest_swarm.checks.schema import fingerprints, hashed_client
 from pytest_swarm.checks.schema.fingerprints import SampledTable
 from pytest_swarm.checks.schema.probes import SqliteProbe
 from pytest_swarm.checks.schema.sqlite_rows import rows_in
@@ -53,7 +53,7 @@ def test_a_node_hashes_what_a_servers_client_prints():
     plan = {"command": ["sh", "-c", 'printf "%s\\n%s" "$ROWS" "$CUT"; echo failed >&2; exit 3'], "salt": "salt"}
     plan["environment"] = {"ROWS": rows, "CUT": rows[:20]}
 
-    output = LocalContainer(os.getpid()).run_on_node([fingerprints.__name__], plan)
+    output = LocalContainer(os.getpid()).run_on_node([fingerprints.__name__, hashed_client.__name__], plan)
 
     assert output == (3, f'[0, 0, ["{fingerprints.fingerprint(b"secret-name", "salt")}", null, ""]]\n', "failed\n")
 
