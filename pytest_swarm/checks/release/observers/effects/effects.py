@@ -29,8 +29,9 @@ _READING_SECONDS = 1.5
 _MAX_SOURCES = 4
 _MAX_COMBINATIONS = 70
 ROUND_ROWS = 10
-_ROWS_PER_EXTRA = 10
-"""A scheduler may add a few rows to the table of an effect."""
+_ROWS_PER_EXTRA = 25
+"""A scheduler may add a few rows to the table of an effect. With more, unrelated tables would seem to be its source."""
+_AHEAD_SHARE = 0.1
 _TICK_SECONDS = 1.5
 _RISE_FACTOR = 3
 
@@ -90,7 +91,7 @@ class JobEffect(NamedTuple):
     @property
     def is_ahead(self) -> bool:
         """Whether there are more effects than a scheduler, or a few repeated jobs, would explain."""
-        return self.surplus(math.inf) > self.slack(math.inf)
+        return self.surplus(math.inf) > _AHEAD_SHARE * len(self.rows)
 
     @property
     def lag(self) -> float:

@@ -92,10 +92,10 @@ def test_an_effect_settles_the_outcome_of_the_job_that_came_with_its_row():
 
 
 def test_a_scheduler_may_add_a_few_rows_to_the_table_of_an_effect():
-    orders = [*range(0, 90, 3), 98, 99]
-    invoices = sorted([*(time + 0.1 for time in orders[:-2]), 101, 101, 31, 61])
+    orders = [*range(0, 150, 3), 158, 159]
+    invoices = sorted([*(time + 0.1 for time in orders[:-2]), 161, 161, 31, 61])
 
-    (found,) = effects_among({"orders": Activity(orders, held=2), "invoices": Activity(invoices)}, 100, 110)
+    (found,) = effects_among({"orders": Activity(orders, held=2), "invoices": Activity(invoices)}, 160, 170)
 
     assert (found.missing(), found.extras()) == ([], [31, 61])
 
