@@ -144,7 +144,7 @@ def _fitted(effect: JobEffect, resumed: float, until: float) -> JobEffect | None
     rows = [time for time in effect.rows if time < until]
     effects = [time for time in effect.effects if time < until]
     ratio = round(len(effects) / len(rows)) if rows else 0
-    if not effects or len(effects) > len(effect.rows) * ratio + effect.slack(until):
+    if not ratio or len(effects) > len(effect.rows) * ratio + effect.slack(until):
         return None
     fitted = effect._replace(ratio=ratio)
     return None if fitted.has_run_ahead(until) or any(time < resumed for time in fitted.missing()) else fitted

@@ -44,6 +44,12 @@ def test_a_table_that_only_happens_to_grow_alike_is_no_source():
     assert effects_among(tables, 10, 20) == []
 
 
+def test_a_table_that_gains_one_row_beside_many_is_no_effect():
+    tables = {"orders": Activity([8] * 60, held=60), "sessions": Activity([11])}
+
+    assert effects_among(tables, 10, 20) == []
+
+
 def test_two_tables_may_cause_the_same_effect():
     tables = {
         "tickets": Activity([8, 9, 21, 22, 23], held=2),
