@@ -51,7 +51,9 @@ def nft_script(redirected: Mapping[str, str]) -> str:
 
 def firewall_script(allowed: Iterable[str]) -> str:
     """Return rules for a copy's network namespace that let it connect only to itself and to these addresses."""
-    accepted = ["oifname lo", "ct direction reply", *(f"ip daddr {address}" for address in allowed)]
+    # The resolver of swarmd is outside the container, and nginx needs it whatever /etc/hosts says.
+    usual = ("oifname lo", "ct direction reply", "udp dport 53", "tcp dport 53")
+    accepted = [*usual, *(f"ip daddr {address}" for address in allowed)]
     rules = "".join(f"{match} accept; " for match in accepted) + "meta l4proto tcp reject with tcp reset; reject; "
     table = "table ip swarm_twin"
     return f"add {table}; delete {table}; {table} {{ chain out {{ type filter hook output priority 0; {rules}}}; }}"

@@ -113,7 +113,7 @@ class _Crawl:
         forms = 0 if self._order.only_reads else int(MAX_FORMS * share)
         users = list(self._offers)
         if len(users) < len(self._guests):
-            self.note = "the links and forms of a user class were not followed, because its user did not start"
+            self.note = "the links of a user class were not followed, because its twin served none of its HTTP requests"
         for user in users if self._order.is_control and not self._order.destroys else ():
             self._try_usual_places(user)
         for reserve in (forms // 3, 0):  # for the pages of what the forms create

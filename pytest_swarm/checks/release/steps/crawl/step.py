@@ -65,7 +65,8 @@ class CrawlStep(LaterStep):
 
     def run(self) -> None:
         states = [state for state in (State.NEW, State.MIGRATED) if self._was_swept(state)]
-        if not (self._stack.load.workload.crawl and states):
+        speaks_http = any(record.shape for step in self._files.new_control.steps for record in step.records)
+        if not (self._stack.load.workload.crawl and states and speaks_http):
             return
         self._mixes = self._plan_mixes() if State.NEW in states else []
         self._stack.cluster.progress("starting twins of the stack")
@@ -120,6 +121,8 @@ class CrawlStep(LaterStep):
     def _crawl_each(self, starts: Mapping[State, Future[Twin]]) -> None:
         old = starts[State.OLD].result()
         first = old.crawl(Order(plan=self._files.leads, is_control=True, keeps_bodies=True))
+        if not first.offered:
+            raise CopyFailed("no request of the Locust tasks succeeds in a twin of the old version")
         crawls = self._crawls = Crawls(first, status_only=self._stack.load.workload.status_only)
         self._old_tasks |= old.site.tasks
         self._observe_first(State.OLD, first)

@@ -49,6 +49,8 @@ class ScriptedTwins:
 
         def sign_in():
             twin.users += 1
+            if self.site.app(Fake(method="GET", path="/", state=state, twin=twin, data=dict(twin.data))) == 502:
+                return Fake(host=ORIGIN), []
             return Fake(host=ORIGIN), [Fake(request=Fake(method="GET", url=f"{ORIGIN}/", headers={}))]
 
         crawler = Crawler([sign_in], record=None)

@@ -142,6 +142,13 @@ def test_a_twin_that_does_not_start_is_named(stack, state, is_unproven):
     assert bool(site.twins.requests) == is_unproven
 
 
+def test_a_twin_in_which_the_tasks_do_not_work_leaves_the_release_partly_tested(stack):
+    site = stack(app=lambda _: 502).release()
+
+    assert site.rollout is not Safety.SAFE
+    assert "no request of the Locust tasks succeeds in a twin" in site.audit.limits[0]
+
+
 def test_a_crawl_that_its_time_limit_cuts_makes_the_run_unproven(stack, monkeypatch):
     def pages(request):
         if request.state is State.NEW:
