@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import VanishedRows
 from pytest_swarm.checks.schema.lost_values import lost_values
-from pytest_swarm.checks.schema.probes import probes_of
+from pytest_swarm.checks.schema.probes import read_values
 from pytest_swarm.checks.schema.row_counts import Count, Counts
 from pytest_swarm.checks.schema.row_history import Reading, as_audit, vanished_rows
 from pytest_swarm.stack.database.container_access import Container
@@ -30,8 +30,7 @@ def counts_in(containers: Iterable[Container], confidential: Collection[str]) ->
     """Find the databases in these containers, and read their rows."""
     schemas = Schemas(lambda: containers, confidential)
     schemas.read_before()
-    probes, _ = probes_of(schemas, {name: {} for name in schemas.before})
-    return schemas.read_each({name: probe.counts for name, probe in probes.items()})[0]
+    return read_values(schemas)[0]
 
 
 def is_housekeeping(loss: VanishedRows, readings: Sequence[Reading], control: Rerelease) -> bool:

@@ -112,22 +112,33 @@ class CrawlStep(LaterStep):
     def _crawl_all(self, states: Sequence[State]) -> None:
         self._twins.prepare()
         twins = {state: contextlib.ExitStack() for state in (State.OLD, *states)}
+        starts: dict[State, Future[Twin]] = {}
+
+        def start(state: State) -> Future[Twin]:
+            if state not in starts:
+                starts[state] = in_background(lambda: twins[state].enter_context(self._twins.running(state)), "twin")
+            return starts[state]
+
         try:
-            self._crawl_each(_at_once(twins, lambda state: twins[state].enter_context(self._twins.running(state))))
+            start(states[0])
+            self._crawl_each(states, start)
         finally:
+            wait(starts.values())
             for closed in _at_once(twins, lambda state: twins[state].close()).values():
                 closed.result()
 
-    def _crawl_each(self, starts: Mapping[State, Future[Twin]]) -> None:
-        old = starts[State.OLD].result()
+    def _crawl_each(self, states: Sequence[State], start: Callable[[State], Future[Twin]]) -> None:
+        old = start(State.OLD).result()
         first = old.crawl(Order(plan=self._files.leads, is_control=True, keeps_bodies=True))
         if not first.offered:
             raise CopyFailed("no request of the Locust tasks succeeds in a twin of the old version")
         crawls = self._crawls = Crawls(first, status_only=self._stack.load.workload.status_only)
         self._old_tasks |= old.site.tasks
         self._observe_first(State.OLD, first)
-        states = [state for state in starts if state is not State.OLD]
-        self._in_each(states, lambda state: self._follow(crawls, state, starts[state].result()))
+        if not crawls.controls[0].routes - self._files.routes():  # only the new version may offer something
+            states = states[:1]
+            self._mixes = []
+        self._in_each(states, lambda state: self._follow(crawls, state, start(state).result()))
         # What works only once fails in a further crawl of the old version too.
         for number in range(1, max(crawls.suspects(), default=(0, 0))[0] + 1):
             crawls.add_control(number, old.crawl(Order(plan=[each.offer for each in first.generated])))
@@ -135,7 +146,7 @@ class CrawlStep(LaterStep):
         crawls.add_control(last, old.crawl(Order(is_control=True, destroys=True)))
         order = Order(plan=crawls.controls[last].plan, destroys=True)
         crawled = [state for state in states if crawls.first_of(state)]
-        self._in_each(crawled, lambda state: self._send(crawls, starts[state].result(), Scene(state), last, order))
+        self._in_each(crawled, lambda state: self._send(crawls, start(state).result(), Scene(state), last, order))
 
     def _in_each(self, states: Sequence[State], action: Callable[[State], object]) -> None:
         for state, done in _at_once(states, action).items():

@@ -42,6 +42,13 @@ def test_working_links_are_requested_in_each_state_and_need_no_further_control(s
     assert site.audit.changed_responses == ()
 
 
+def test_a_site_without_links_needs_only_two_twins(stack):
+    site = stack(app=lambda _: "Home").release()
+
+    assert is_clean(site)
+    assert {request.state for request in site.twins.requests} == set(site.twins.started) == {State.OLD, State.NEW}
+
+
 @pytest.mark.parametrize(
     ("states", "cause"),
     [
