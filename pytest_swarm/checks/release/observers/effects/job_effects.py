@@ -291,7 +291,7 @@ def _paused_for(sweep: Callable[[], object], workers: Sequence[WorkerContainer])
 
 def _wait(is_done: Callable[[], bool], seconds: float) -> bool:
     def look() -> Done[bool] | NotYet:
-        return Done(True) if is_done() else NotYet("some rows lack them")
+        return Done(True) if is_done() else NotYet("more may follow")
 
     with contextlib.suppress(DeadlineExceeded):
         return wait_until(look, what="the effects of the jobs", timeout=seconds, interval=_POLL_SECONDS)
