@@ -6,7 +6,8 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-_TOOL = re.compile(r"adminer|pgadmin4|phpmyadmin|mail(?:hog|pit|dev|catcher)|inbucket|localstack|visualizer")
+_STAND_IN = re.compile(r"mail(?:hog|pit|dev|catcher)|inbucket|localstack")
+_TOOL = re.compile(rf"adminer|pgadmin4|phpmyadmin|visualizer|{_STAND_IN.pattern}")
 _TOOL_PROGRAMS = frozenset(["flower", "locust", "rq-dashboard"])
 """These often run from the application's image, and publish a port."""
 _MONITOR = re.compile(r"grafana|kibana|prometheus|alertmanager|portainer(?:-[ce]e)?|mongo-express|redis-commander")
@@ -17,6 +18,11 @@ def is_tool(name: str, image: str, command: Iterable[str] = ()) -> bool:
     names = {name, short_name(image)}
     programs = names.union(map(posixpath.basename, command))
     return any(map(_TOOL.fullmatch, names)) or not _TOOL_PROGRAMS.isdisjoint(programs)
+
+
+def is_stand_in(name: str, image: str) -> bool:
+    """Whether it is a tool that the application calls, in place of a provider's service."""
+    return any(map(_STAND_IN.fullmatch, {name, short_name(image)}))
 
 
 def is_dashboard(name: str, image: str, command: Iterable[str]) -> bool:

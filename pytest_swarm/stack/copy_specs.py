@@ -29,6 +29,12 @@ def host_entries(original: ApiObject, copy_task: ApiObject, client: ApiObject) -
     return [f"{addresses[network['Target']]} {name}" for network in shared[:1] for name in dict.fromkeys(names)]
 
 
+def names_of(spec: ApiObject) -> list[str]:
+    """Return the name of a service, and its aliases on all networks."""
+    aliases = (alias for network in _networks(spec) for alias in network.get("Aliases") or ())
+    return list(dict.fromkeys([spec["Name"], *aliases]))
+
+
 def _networks(spec: ApiObject) -> Sequence[ApiObject]:
     return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
 

@@ -44,7 +44,8 @@ class Crawler:
     def __init__(self, sign_ins: Sequence[SignIn], record: Recording) -> None:
         self.starts: list[Generated] = []
         self.offered: list[str] = []
-        """These two are of the latest crawl."""
+        self.is_out_of_time = False
+        """These three are of the latest crawl."""
         self._sign_ins = sign_ins
         self._record = record
         self._guests: list[Guest] = []
@@ -73,6 +74,7 @@ class Crawler:
                 crawl.explore()
         except _Cut as cut:
             crawl.note = str(cut)
+        self.is_out_of_time = time.monotonic() > deadline and bool(crawl.note)
         self.offered = sorted({name for own in offers.values() for name in (*own.urls, *own.forms)})
         return crawl.sent, crawl.note
 
@@ -102,7 +104,9 @@ class _Crawl:
     def follow_plan(self) -> None:
         for (user, _), batch in itertools.groupby(self._order.plan, lambda offer: (offer.user, offer.batch)):
             if user in self._offers:
-                self._send(self._as_offered(self._offers[user], list(batch)))
+                allowed = [each for each in batch if not self._order.is_control or self._allows(user, each.url)]
+                if allowed:
+                    self._send(self._as_offered(self._offers[user], allowed))
             elif not self._order.is_control:  # the control goes on without that user
                 raise _Cut("a user of the Locust file did not start")
 
@@ -186,7 +190,7 @@ class _Crawl:
 
     def _next_link(self, user: int) -> Link | None:
         while link := self._offers[user].take(self._done, dangerous=self._order.destroys):
-            if self._guests[user].client.allows(link.url):
+            if self._allows(user, link.url):
                 return link
         return None
 
@@ -201,7 +205,7 @@ class _Crawl:
     def _next_forms(self, user: int) -> Iterator[str]:
         for key, form in self._offers[user].forms.items():
             is_due = key not in self._done and form.is_dangerous == self._order.destroys
-            if is_due and self._guests[user].client.allows(form.target):
+            if is_due and self._allows(user, form.target):
                 yield key
 
     def _send(self, batch: Sequence[Offer]) -> None:
@@ -258,6 +262,9 @@ class _Crawl:
                 self._done.add(offer.route)
         records = [each.record for each in replies]
         return Generated(offer, records, any(map(works, records[:1])), is_offered, body.decode(errors="replace"))
+
+    def _allows(self, user: int, url: str) -> bool:
+        return self._guests[user].client.allows(url)
 
     def _require_time(self) -> None:
         if time.monotonic() > self._deadline:

@@ -20,6 +20,8 @@ class SweepContext:
     on_request: Callable[..., None]
     target: Target | None = None
     sleep_length: Callable[[float], float] = float
+    is_confined: bool = False
+    """Whether the other published ports are closed to it."""
 
 
 def current_sweep() -> SweepContext | None:

@@ -56,7 +56,10 @@ class CreatedRecords:
             return
         is_json = "json" in record.shape.media_type and record.body_bytes <= _MAX_BYTES
         has_room = route_of(record) in self._of_routes or len(self._of_routes) < _MAX_ROUTES
-        if is_json and has_room and len(own := self._of_routes[route_of(record)]) < _MAX_KEPT:
+        if is_json and has_room:
+            own = self._of_routes[route_of(record)]
+            if len(own) >= _MAX_KEPT:
+                del own[_TRIAL:-_TRIAL:2]
             sent = url_of(response.request), headers_of(response.request)
             own.append(_Created(record.finished, *sent, response.headers.get("Location") or "", response.content))
 

@@ -186,6 +186,8 @@ class Result:
     """The reads of the Locust tasks, with which a crawl begins."""
     leads: Sequence[Offer] = dataclasses.field(default=(), repr=False)
     """After the load, its reads that a crawl should begin with."""
+    is_out_of_time: bool = False
+    """Whether the limit that a crawl has reached is its time."""
     has_records: bool = False
     """After the load, whether its users have created records that may be read back."""
     records: Sequence[ReadRecord] = ()

@@ -201,13 +201,15 @@ class Sweeper:
             generated=generated,
             starts=self._crawler.starts,
             offered=self._crawler.offered,
+            is_out_of_time=self._crawler.is_out_of_time,
             secrets=SENT.values(),
         )
 
     def _read_back(self, order: Order, target: Target | None) -> Result:
         warnings.simplefilter("ignore", InsecureRequestWarning)
         running = spawn_in(
-            SweepContext(lambda **_: None, target), lambda: list(self._created.read_back(order.excluded))
+            SweepContext(lambda **_: None, target, is_confined=True),
+            lambda: list(self._created.read_back(order.excluded)),
         )
         _await([running], 1, order)
         return Result(order.number, (), records=running.get())

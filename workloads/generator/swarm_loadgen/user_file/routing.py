@@ -34,6 +34,8 @@ def redirect_connections(site: Site, nodes: Nodes) -> None:
 
     def target_of(port: int) -> Target:
         sweep = current_sweep()
+        if sweep and sweep.is_confined and port != site.target[1]:
+            raise ConnectionRefusedError(f"port {port} does not lead to the twin")
         return sweep.target if sweep and sweep.target and port == site.target[1] else nodes.next(port)
 
     def redirecting(connect: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:

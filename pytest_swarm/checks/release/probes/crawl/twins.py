@@ -41,6 +41,7 @@ class TwinSource(NamedTuple):
 
 
 class Twin(NamedTuple):
+    state: State
     site: SwarmSite
     crawl: Callable[[Order], Result]
     """The first order also runs the Locust tasks. Raises SweepFailed."""
@@ -88,7 +89,7 @@ class Twins:
     ) -> Iterator[Twin]:
         """Run a twin of `old`, `migrated` or `new`. Its Locust process is new too, so each has the same history."""
         stack = self._stack
-        blueprint = self._blueprint(stack.release.changes if state.has_old_server else ())
+        blueprint = self._blueprint(state, stack.release.changes if state.has_old_server else ())
         assert isinstance(self._source, TwinSource)
         snapshot, project, settings = self._source
         deadline = self._deadline()
@@ -106,7 +107,7 @@ class Twins:
             )
             assert site.data is not None
             file.start(site.data.addresses())
-            yield Twin(site, functools.partial(self._send, file))
+            yield Twin(state, site, functools.partial(self._send, file))
 
     @contextlib.contextmanager
     def of_now(self) -> Iterator[SwarmSite]:
@@ -121,19 +122,20 @@ class Twins:
 
     def beside(self, twin: Twin, old: Collection[str]) -> SwarmSite:
         """Start further servers on a twin's data. Those that are not `old` have the new version."""
-        return self._stage.serve_beside(twin.site, self._blueprint(old))
+        return self._stage.serve_beside(twin.site, self._blueprint(twin.state, old))
 
     def restart(self, twin: Twin) -> SwarmSite:
         """Stop the servers and the workers of an old twin, and start new tasks of them."""
-        return self._stage.serve_beside(twin.site, self._blueprint(self._stack.release.changes), replaces=True)
+        return self._stage.serve_beside(
+            twin.site, self._blueprint(State.OLD, self._stack.release.changes), replaces=True
+        )
 
     def _deadline(self) -> float:
         return time.monotonic() + _START_PHASES * START_SECONDS * self._stack.cluster.limit_factor
 
-    def _blueprint(self, old: Collection[str]) -> Blueprint:
+    def _blueprint(self, state: State, old: Collection[str]) -> Blueprint:
         release = self._stack.release
-        is_all_old = bool(old) and set(old) >= set(release.changes)
-        servers = tuple(name for name in self._parts.servers if not (is_all_old and name in release.added))
+        servers = tuple(name for name in self._parts.servers if not (state is State.OLD and name in release.added))
         new = frozenset({*release.changes, *release.added}.difference(old))
         return Blueprint("a twin", servers, old=frozenset(old), new=new)
 

@@ -7,11 +7,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.single_instances import STORE_PORTS
+from pytest_swarm.analysis.tool_services import is_stand_in
 from pytest_swarm.checks.release.stages.swarm.call_graph import Call, CallGraph
 from pytest_swarm.cluster.services.callers import RecentConnections
 from pytest_swarm.cluster.services.conditions import has_run_once, is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import Spec, mounts_of
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of
 from pytest_swarm.cluster.services.task_ports import listens
 from pytest_swarm.cluster.services.task_scripts import run_script
 from pytest_swarm.stack.members import running_roles
@@ -85,7 +86,9 @@ def find_parts(
 
 def with_possible_calls(release: Release, graph: CallGraph, entrance: str, workers: Collection[str]) -> CallGraph:
     """Add a call to each further service that listens: a link may lead to one that the load has not used."""
-    unused = release.services.keys() - {entrance, *workers, *running_roles(release.services).tools}
+    tools = {name: release.services[name].inspect()["Spec"] for name in running_roles(release.services).tools}
+    never_called = [name for name, spec in tools.items() if not is_stand_in(name, pinned_image_of(spec))]
+    unused = release.services.keys() - {entrance, *workers, *never_called}
     unused -= {*graph.reached_from(entrance), *graph.stores}
     calls = [Call(entrance, name, 0) for name in sorted(unused) if listens(release.swarm, release.services[name])]
     return dataclasses.replace(graph, calls=[*graph.calls, *calls])

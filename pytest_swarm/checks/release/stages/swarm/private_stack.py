@@ -26,14 +26,14 @@ from pytest_swarm.cluster.services.conditions import (
     task_addresses,
 )
 from pytest_swarm.cluster.services.listening_ports import listening_ports
-from pytest_swarm.cluster.services.one_shot import run_once, with_command
-from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of, with_container, with_image
+from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, with_container
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.copies import CopiedServices, SwarmCopy, TaskContainer, node_of
-from pytest_swarm.stack.copy_specs import firewall_script, host_entries
+from pytest_swarm.stack.copy_specs import firewall_script, host_entries, names_of
 from pytest_swarm.stack.release import Migration, Release
 
 _POLL_SECONDS = 0.1
@@ -196,11 +196,9 @@ class PrivateStack:
 
     def _start_stores(self, names: Sequence[str]) -> None:
         for name in names:
-            spec = self._private(self._specs[name], self._of_stores)
             # A store may connect to itself by name, as a replica set does.
-            own = [f"127.0.0.1 {each}" for each in (name, spec["Name"]) if self._snapshot]
-            hosts = [*own, *spec["TaskTemplate"]["ContainerSpec"]["Hosts"]]
-            self._stores.create(name, self._release.services[name], with_container(spec, Hosts=hosts))
+            spec = self._private(self._specs[name], self._of_stores, [name] if self._snapshot else ())
+            self._stores.create(name, self._release.services[name], spec)
         self._of_stores |= {name: self._await_store(name) for name in names}
 
     def _await_store(self, name: str) -> ApiObject:
@@ -221,13 +219,13 @@ class PrivateStack:
 
         return wait_until(listens, what=f"a fresh {name}", timeout=self._time_left, interval=_POLL_SECONDS)
 
-    def _migrations(self) -> tuple[list[Spec], list[Spec]]:
+    def _migrations(self) -> tuple[list[Migration], list[Migration]]:
         """Return the migrations of a twin: those before its servers start, and those that need a server."""
         migrations = self._release.migrations if self._data.is_migrated else ()
         early = [each for each in migrations if set(each.needs).isdisjoint(self._stack.servers)]
-        return [each.spec for each in early], [each.spec for each in migrations if each not in early]
+        return early, [each for each in migrations if each not in early]
 
-    def _installation(self) -> tuple[list[Spec], list[Spec]]:
+    def _installation(self) -> tuple[list[Migration], list[Migration]]:
         """Return what a first deploy of the version runs once: before its servers start, and after that."""
         release = self._release
 
@@ -238,35 +236,51 @@ class PrivateStack:
         changed = {migration.name for migration in migrations if not migration.is_command}
         unchanged = [name for name in self._stack.one_shots if name not in changed]
         early = [name for name in unchanged if created(name) < created(release.main)]
-        before = [self._specs[name] for name in early]
-        for each in migrations:
-            before.append(self._as_old(each) if self._data.is_old else each.spec)
-        after = [self._specs[name] for name in unchanged if name not in early]
+        before = [Migration(name, self._specs[name]) for name in early]
+        before += map(self._as_old, migrations) if self._data.is_old else migrations
+        after = [Migration(name, self._specs[name]) for name in unchanged if name not in early]
         seeds = self._cluster.stack_facts[release.services[release.main].deployment.stack].seeds
         for command in seeds.commands:
             node = node_of(release.services[seeds.service])
-            spec = self._specs[seeds.service]
-            after.append(with_command(spec, command, node, replaces_entrypoint=seeds.replaces_entrypoint))
+            spec = with_command(
+                self._specs[seeds.service], command, node, replaces_entrypoint=seeds.replaces_entrypoint
+            )
+            after.append(Migration(seeds.service, spec))
         return before, after
 
-    def _as_old(self, migration: Migration) -> Spec:
+    def _as_old(self, migration: Migration) -> Migration:
+        """Return it with the old version's image, mounts and variables."""
         own = self._specs[migration.name]
-        return with_image(migration.spec, pinned_image_of(own)) if migration.is_command else own
 
-    def _run(self, specs: Iterable[Spec]) -> None:
-        for spec in specs:
-            ended = run_once(
-                self._cluster,
-                self._private(spec, self._of_stores | self._of_servers),
-                self._time_left,
-                stops_server=True,
-            )
+        def with_old_container(spec: Spec) -> Spec:
+            container = spec["TaskTemplate"]["ContainerSpec"]
+            command = {key: container.get(key) for key in ("Command", "Args")}
+            template = {**spec["TaskTemplate"], "ContainerSpec": own["TaskTemplate"]["ContainerSpec"]}
+            return with_container({**spec, "TaskTemplate": template}, **command)
+
+        if not migration.is_command:
+            return Migration(migration.name, own)
+        direct = migration.direct_spec and with_old_container(migration.direct_spec)
+        return Migration(migration.name, with_old_container(migration.spec), direct_spec=direct)
+
+    def _run(self, commands: Iterable[Migration]) -> None:
+        for command in commands:
+            ended = self._run_once(command.spec)
+            if ended.is_server and command.direct_spec:
+                ended = self._run_once(command.direct_spec)
             if ended.failure:
                 reason = "; ".join([ended.failure, *ended.log[-1:]])
                 raise CopyFailed(f"a migration or a seed failed on the private stores: {reason}")
 
-    def _private(self, spec: Spec, tasks: Mapping[str, ApiObject]) -> Spec:
-        """Return the specification with the private volumes, and with the names of these copies."""
-        hosts = [entry for name, task in tasks.items() for entry in host_entries(self._specs[name], task, spec)]
-        own_hosts = spec["TaskTemplate"]["ContainerSpec"].get("Hosts") or ()
-        return with_container(spec, Hosts=[*hosts, *own_hosts], Mounts=list(self._volumes.mounts_for(spec)))
+    def _run_once(self, spec: Spec) -> TaskExit:
+        """It may end before a firewall could exist, so in a twin, the names of the other services lead nowhere."""
+        tasks = self._of_stores | self._of_servers
+        others = [name for name in self._specs if name not in tasks] if self._snapshot else []
+        return run_once(self._cluster, self._private(spec, tasks, others), self._time_left, stops_server=True)
+
+    def _private(self, spec: Spec, tasks: Mapping[str, ApiObject], local: Iterable[str] = ()) -> Spec:
+        """Return it with the private volumes and the names of these copies. The `local` services are its loopback."""
+        hosts = [f"127.0.0.1 {each}" for name in local for each in names_of(self._specs[name])]
+        hosts += [entry for name, task in tasks.items() for entry in host_entries(self._specs[name], task, spec)]
+        hosts += spec["TaskTemplate"]["ContainerSpec"].get("Hosts") or ()
+        return with_container(spec, Hosts=hosts, Mounts=list(self._volumes.mounts_for(spec)))

@@ -73,8 +73,7 @@ class Snapshot:
                 if name in stores and not found and container.node.client.api.diff(container.id):
                     without_volume[name] = container
         originals = list(dict.fromkeys(originals))
-        for node in dict.fromkeys(original.node for original in originals):
-            self._prepare(node, [original for original in originals if original.node is node])
+        self._prepare(originals)
         self._copy(_FIRST_COPY, originals)
         writers += without_volume.values()
         try:
@@ -122,19 +121,22 @@ class Snapshot:
                 self._anonymous.setdefault(name, set()).add(target)
                 yield _Original(container.node, f"{name}:{target}", mount["Source"])
 
-    def _prepare(self, node: Node, originals: Sequence[_Original]) -> None:
-        """Choose the paths of the copies. Raises CopyFailed if they would fill the disk."""
-        self._nodes.append(node)
-        folder = node.client.api.create_volume(self._name, labels=dict(STACK_LABELS))["Mountpoint"]
-        sizes = node.read_command(["sh", "-c", _SIZES, "sh", folder, *(original.path for original in originals)])
-        free, size = map(int, sizes.split()[:2])
-        if free < (needed := _COPIES * size + _RESERVE_BYTES):
-            raise CopyFailed(
-                f"copies of the stack's {size / 1e9:.1f} GB of data need {needed / 1e9:.1f} GB, but only "
-                f"{free / 1e9:.1f} GB are free: make room on Docker's disk, or use less data"
-            )
-        for number, original in enumerate(originals):
-            self._copies[node.name, original.key] = f"{folder}/{number}"
+    def _prepare(self, originals: Sequence[_Original]) -> None:
+        """Choose the paths of the copies. Raises CopyFailed if they would fill the disk, which all nodes share."""
+        size = 0
+        for node in dict.fromkeys(original.node for original in originals):
+            self._nodes.append(node)
+            folder = node.client.api.create_volume(self._name, labels=dict(STACK_LABELS))["Mountpoint"]
+            own = [original for original in originals if original.node is node]
+            self._copies |= {(node.name, original.key): f"{folder}/{number}" for number, original in enumerate(own)}
+            sizes = node.read_command(["sh", "-c", _SIZES, "sh", folder, *(original.path for original in own)])
+            free, used = map(int, sizes.split()[:2])
+            size += used
+            if free < (needed := _COPIES * size + _RESERVE_BYTES):
+                raise CopyFailed(
+                    f"copies of the stack's {size / 1e9:.1f} GB of data need {needed / 1e9:.1f} GB, but only "
+                    f"{free / 1e9:.1f} GB are free: make room on Docker's disk, or use less data"
+                )
 
     def _copy(self, script: str, originals: Iterable[_Original]) -> None:
         for node, key, path in originals:

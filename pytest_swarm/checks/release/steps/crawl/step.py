@@ -80,10 +80,12 @@ class CrawlStep(LaterStep):
                 what = "the crawls did not end" if self._crawls else "no link was followed, and no form was sent"
                 reason = f"{what}: {one_line(error)}"
                 self._table.append(gap(State.NEW, Subject(Aspect.SET_UP), reason))
+                self._cuts += [reason] if isinstance(error, LIMIT_ERRORS) else []
             if self._crawls:
                 self._judge(self._crawls)
 
     def amend(self, audit: SweepAudit) -> SweepAudit:
+        audit = replace(audit, reached_limits=(*audit.reached_limits, *self._cuts))
         if self._crawls is None:
             return audit
         # Not those that look dangerous, which the mixes do not get.
@@ -91,7 +93,6 @@ class CrawlStep(LaterStep):
         return replace(
             audit,
             limits=(*audit.limits, *filter(None, [self._crawls.first.reached_limit])),
-            reached_limits=(*audit.reached_limits, *self._cuts),
             interruption=audit.interruption or self._interruption,
             generated_routes=tuple(sorted(routes)),
             changed_responses=self._changed,
@@ -133,6 +134,7 @@ class CrawlStep(LaterStep):
         if not first.offered:
             raise CopyFailed("no request of the Locust tasks succeeds in a twin of the old version")
         crawls = self._crawls = Crawls(first, status_only=self._stack.load.workload.status_only)
+        self._cuts += [first.reached_limit] if first.is_out_of_time else []
         self._old_tasks |= old.site.tasks
         self._observe_first(State.OLD, first)
         if not crawls.controls[0].routes - self._files.routes():  # only the new version may offer something
@@ -176,6 +178,8 @@ class CrawlStep(LaterStep):
         if left := len(order.plan[len(result.generated) :]):
             unsent = counted(left, "generated request")
             self._cuts.append(f"{unsent} could not be sent {scene.state.description}: {result.reached_limit}")
+        elif result.is_out_of_time:
+            self._cuts.append(result.reached_limit)
         return result
 
     def _observe_first(self, state: State, result: Result) -> None:

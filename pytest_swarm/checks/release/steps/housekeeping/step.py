@@ -55,10 +55,12 @@ class HousekeepingStep(LaterStep):
             assert data is not None
             started = self._read(data)
             # The tasks create the users' data, and their responses lead to it.
-            plan = _same_urls(twin.crawl(Order(is_control=True, only_reads=True)))
+            plan = _same_urls(twin.crawl(Order(is_control=self._stack.load.workload.crawl, only_reads=True)))
             earlier = twin.crawl(Order(plan=plan, keeps_bodies=True))
             time.sleep(_AGEING_SECONDS * self._stack.cluster.limit_factor)
             before = twin.crawl(Order(plan=plan, keeps_bodies=True))
+            if not any(read.has_worked for read in (*before.starts, *before.generated)):
+                raise CopyFailed("no page of its twin works, so nothing would show a loss of the users' data")
             aged = self._read(data)
             data.migrate_again()
             migrated = self._read(data)

@@ -56,7 +56,7 @@ class ScriptedTwins:
         crawler = Crawler([sign_in], record=None)
         version = "old" if state.has_old_server else "new"
         site = SwarmSite(tasks={f"web{version}copy{state}{twin.number}": "web"})
-        yield Twin(site, lambda order: self._alone(self._crawl, crawler, twin, order))
+        yield Twin(state, site, lambda order: self._alone(self._crawl, crawler, twin, order))
         self._alone(self.site.read_logs)
 
     def of_now(self):
