@@ -292,7 +292,7 @@ def _key_pem(key: ec.EllipticCurvePrivateKey) -> str:
 # TLS -------------------------------------------------------------------------------------------------------
 
 
-_EXPECT_MANAGER = {"server_hostname": _OU_BY_ROLE[NodeRole.MANAGER]}
+_EXPECT_MANAGER: dict[str, Any] = {"server_hostname": _OU_BY_ROLE[NodeRole.MANAGER]}
 
 
 class ManagerContext(ssl.SSLContext):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import dataclasses
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
@@ -96,7 +96,7 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     longest_request = parse_settings({"longest_request": args.longest_request}).longest_request
     on_overload: Literal["lower", "stop"] = "lower" if args.rate is None else "stop"
     workload = dataclasses.replace(workload, on_overload=on_overload, longest_request=longest_request)
-    shared = vars(deployment) | {"workload": workload, "sources": sources}
+    shared: dict[str, Any] = vars(deployment) | {"workload": workload, "sources": sources}
     config = CheckConfig(**shared, choices=choices, given_rate=args.rate)
     return config, options
 

@@ -25,7 +25,8 @@ def free_subnets(taken: Iterable[ipaddress.IPv4Network], first: int) -> Iterator
 
 def ipv4_pool(network: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the IPv4 pool of an inspected network. An engine may add an IPv6 pool to every network."""
-    return next(pool for pool in network["IPAM"]["Config"] if ":" not in pool.get("Subnet", ""))
+    pools: list[Mapping[str, str]] = network["IPAM"]["Config"]
+    return next(pool for pool in pools if ":" not in pool.get("Subnet", ""))
 
 
 def node_address(subnet: ipaddress.IPv4Network, number: int) -> str:

@@ -16,7 +16,7 @@ from typing import Any
 
 import locust
 
-TESTED_VERSION = "2.48"
+TESTED_VERSION = "2.49"
 
 
 @dataclasses.dataclass(frozen=True)
