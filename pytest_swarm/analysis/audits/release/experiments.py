@@ -44,7 +44,7 @@ class Recurrence(Struct, frozen=True, omit_defaults=True):
 
 
 class Experiment(Struct, frozen=True, omit_defaults=True):
-    """Some runs of the failing Locust tasks on one version."""
+    """Some runs of the failing Locust tasks on one version, or one start and one crawl of a twin."""
 
     fresh: Annotated[tuple[Part, ...], Meta(description="What was replaced; nothing for the stack itself.")] = ()
     users: Annotated[Visitor, Meta(description="All but new users have started on the stack's own tasks.")] = (
@@ -56,6 +56,7 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     seconds: float = 0.0
     is_old: Annotated[bool, Meta(description="Whether the old version ran, as a control.")] = False
     filling_runs: Annotated[_Count, Meta(description="How often all tasks were to run first, as on the stack.")] = 0
+    is_twin: Annotated[bool, Meta(description="Whether the parts that are not fresh were copied.")] = False
 
     def recurrence_of(self, key: FailureKey) -> Recurrence:
         return next((each for each in self.tallies if each.key == key), Recurrence(key))
@@ -65,7 +66,9 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
         results = [f"{each.key[1]} failed {each.failures} of {each.attempts} times" for each in self.tallies]
         results += [f"{name} failed only here" for name in self.side_effects]
         where += " of the old version" * self.is_old + ", filled first" * bool(self.filling_runs)
-        return f"{self.users}, {where}: {self.obstacle or '; '.join(results)}"
+        return (
+            f"{'a twin' if self.is_twin else self.users}, {where}: {self.obstacle or '; '.join(results) or 'started'}"
+        )
 
 
 class Investigation(Struct, frozen=True, omit_defaults=True):

@@ -39,6 +39,7 @@ class SetUp(NamedTuple):
     is_old: bool = False
     is_filled: bool = False
     """Whether the tasks first run as often as they did on the stack."""
+    is_twin: bool = False
 
 
 _STACK = SetUp(0)
@@ -46,6 +47,7 @@ _ONE_TASK = SetUp(1)
 _MOVED = SetUp(1, Visitor.FROM_NEW)
 """The users start on the stack's own tasks, and go on at a new one."""
 _OLD_ON_SAME_STORES = SetUp(1, is_old=True)
+_COPIED_DATA = SetUp(1, is_twin=True)
 
 
 class Question(NamedTuple):
@@ -190,6 +192,8 @@ class _Evidence:
         return old if 0 < old.earlier_successes <= _MAX_LEAD * lasted else None
 
     def conclusion(self) -> Inference:
+        if self._share(_COPIED_DATA)[0]:
+            return self._in_twins()
         if self._is_proven(_ONE_TASK, _MOVED):
             return Inference(Dependence.OTHER_TASK, before=self._share(_MOVED), after=self._share(_ONE_TASK))
         failing, working = self._bounds()
@@ -203,6 +207,17 @@ class _Evidence:
             cure = self._parts[failing:working]
             return Inference(self._of_cure(working), cure, tried, before, self._share(SetUp(working)))
         return Inference(Dependence.UNKNOWN, (), tried)
+
+    def _in_twins(self) -> Inference:
+        """Fewer successes may mean that the first deploy lacks the kind of record that fails."""
+        last = [each for each in self._experiments if each.is_twin][-1]
+        (copied,) = self._tallies(_COPIED_DATA)
+        fresh = last.recurrence_of(self._key)
+        before, after = Share(copied.failures, copied.attempts), Share(fresh.failures, fresh.attempts)
+        if not fresh.failures and fresh.successes >= copied.failures + copied.successes:
+            return Inference(Dependence.PARTS, last.fresh[1:], (), before, after)
+        is_own_fault = len(last.fresh) > 1 and fresh.failures and not fresh.successes
+        return Inference(Dependence.NONE, (), last.fresh, after) if is_own_fault else Inference(Dependence.UNKNOWN)
 
     def _with_all_fresh(self, before: Share) -> Inference:
         """The set-up may be at fault if the old version fails in it too, or if the error is another one."""
@@ -304,4 +319,6 @@ class _Evidence:
 
 
 def _set_up_of(experiment: Experiment) -> SetUp:
-    return SetUp(len(experiment.fresh), experiment.users, experiment.is_old, bool(experiment.filling_runs))
+    return SetUp(
+        len(experiment.fresh), experiment.users, experiment.is_old, bool(experiment.filling_runs), experiment.is_twin
+    )

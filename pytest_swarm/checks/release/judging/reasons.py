@@ -25,6 +25,7 @@ from pytest_swarm.analysis.audits.release.observations import (
     Visitor,
 )
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import UNTRIED
 from pytest_swarm.analysis.causes.known_errors import cause_of_error
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
@@ -54,15 +55,12 @@ class Reason(NamedTuple):
 
 def open_questions(cells: Sequence[Cell], early: Collection[str] = ()) -> list[Question]:
     """Return the failures on the new version that need experiments. The old one has always failed what is `early`."""
-    on_new = [cell for cell in cells if cell.state is State.NEW and cell.failures]
-    lines = [cell.example.text for cell in on_new if cell.subject.aspect is Aspect.LOG]
-    if any(shows_missing_schema(line) or cause_of_error(line) for line in lines):
+    if _has_known_error(cells):
         return []
     failed = [cell for cell in cells if cell.judgment is Judgment.FAILED and cell.subject.visitor]
-    # An experiment needs new users, and a generated request has only one.
     failed = [cell for cell in failed if cell.subject.visitor is not Visitor.GENERATED]
     earlier = {cell.key for cell in failed if cell.state is State.MIGRATED}
-    may_be_local = any(cell.symptom == UNSHARED for cell in on_new)
+    may_be_local = any(cell.symptom == UNSHARED and cell.state is State.NEW for cell in cells)
     reasons = Reasons(cells, Investigation())
     questions: dict[FailureKey, Question] = {}
     for cell in failed:
@@ -76,6 +74,24 @@ def open_questions(cells: Sequence[Cell], early: Collection[str] = ()) -> list[Q
             tasks |= {cell.subject.task}
             questions[key] = Question(key, tasks, may_be_local, usual, has_control, has_cause=cell.key in earlier)
     return list(questions.values())
+
+
+def open_requests(cells: Sequence[Cell]) -> dict[FailureKey, int]:
+    """Return the generated requests whose server errors on the new version need experiments, with their statuses."""
+    failed = [cell for cell in cells if cell.judgment is Judgment.FAILED and cell.subject.visitor]
+    of_tasks = {cell.key for cell in failed if cell.subject.visitor is not Visitor.GENERATED}
+    own = [cell for cell in failed if cell.key not in of_tasks and cell.example.status >= 500]
+    known = {cell.key for cell in own if cell.state is State.MIGRATED}
+    reasons = Reasons(cells, Investigation())
+    on_new = [cell for cell in own if cell.state is State.NEW and cell.key not in known and cell.symptom != UNTRIED]
+    unknown = [] if _has_known_error(cells) else [cell for cell in on_new if reasons.of(cell).cause in _OPEN]
+    return {cell.key: cell.example.status for cell in unknown}
+
+
+def _has_known_error(cells: Sequence[Cell]) -> bool:
+    on_new = [cell for cell in cells if cell.state is State.NEW and cell.failures]
+    lines = [cell.example.text for cell in on_new if cell.subject.aspect is Aspect.LOG]
+    return any(shows_missing_schema(line) or cause_of_error(line) for line in lines)
 
 
 def unexplained(cell: Cell) -> Reason:
@@ -157,11 +173,12 @@ class Reasons:
             return self._of_returning_users(cell)._replace(seen=folders)
         if all(other.subject.is_of_old_file for other in self._same_as(cell, State.NEW)):
             return Reason(of_old_client(cell.example))
-        tried = _tried(conclusion)
+        tried = "" if cell.subject.visitor is Visitor.GENERATED else _tried(conclusion)
         if conclusion.cure:
             return _of_parts(cell, conclusion)._replace(tried=tried)
         if conclusion.dependence is Dependence.NONE:
-            parts = listed(map(str, self._investigation.parts), most=len(self._investigation.parts))
+            replaced = conclusion.without_effect or self._investigation.parts
+            parts = listed(map(str, replaced), most=len(replaced))
             title = f"{_what(cell)} fails on the new version by itself, also with fresh {parts}"
             proof = f"failed {_times(conclusion.before)} with fresh {parts}"
             return Reason(SkewCause.OWN_FAULT, title, proof=proof, tried=tried)
@@ -237,7 +254,9 @@ class Reasons:
     def _obstacles(self, cell: Cell) -> Iterator[str]:
         """Yield why the experiments have no conclusion."""
         key = self.key_of(cell)
+        is_generated = cell.subject.visitor is Visitor.GENERATED
         experiments = [each for each in self._investigation.experiments if not each.is_old]
+        experiments = [each for each in experiments if each.is_twin == is_generated]
         if failing := [
             each for each in self._investigation.experiments if each.is_old and each.recurrence_of(key).failures
         ]:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
+from pytest_swarm.analysis.audits.release.experiments import Part
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
@@ -63,6 +64,11 @@ class Twins:
         """Find out what a twin needs. Raises CopyFailed if the stack cannot have one."""
         _ = self._parts
 
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        """What keeps state in a twin, beginning with its tasks."""
+        return tuple(self._parts.sources)
+
     def remember(self, order: Order, result: Result) -> None:
         plan = [each.offer._replace(works=False) for each in result.generated]  # so that none is repeated
         self.plans.append(Order(plan=plan, destroys=order.destroys))
@@ -86,6 +92,8 @@ class Twins:
         state: State,
         instrument: Instrument | None = None,
         on_stores: Callable[[PrivateStack], object] | None = None,
+        *,
+        is_first_deploy: bool = False,
     ) -> Iterator[Twin]:
         """Run a twin of `old`, `migrated` or `new`. Its Locust process is new too, so each has the same history."""
         stack = self._stack
@@ -95,7 +103,7 @@ class Twins:
         deadline = self._deadline()
         is_migrated = state is not State.OLD
         data = PrivateData(
-            self._parts, tuple(self._parts.sources), state.has_old_server, deadline, snapshot, is_migrated, on_stores
+            self._parts, self.parts, state.has_old_server, deadline, snapshot, is_migrated, on_stores, is_first_deploy
         )
         name = f"{stack.load.config.name}-twin{next(self._numbers)}"
         with contextlib.ExitStack() as running:

@@ -32,6 +32,8 @@ class PrivateData(NamedTuple):
     """Whether the release's migrations then run on it."""
     on_stores: Callable[[Any], object] | None = None
     """Gets the `PrivateStack` when only its stores run."""
+    is_first_deploy: bool = False
+    """Whether the fresh parts of a twin begin empty nevertheless."""
 
 
 @dataclasses.dataclass(frozen=True)

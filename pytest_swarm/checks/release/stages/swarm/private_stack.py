@@ -52,17 +52,17 @@ class PrivateStack:
         self._data = data
         self._stack = data.stack
         self._snapshot = data.snapshot
+        self._has_old_data = bool(data.snapshot) and not data.is_first_deploy
         self._deadline = data.deadline
         self._seconds = data.deadline - time.monotonic()
         """Each later start gets as long as the first."""
         self._specs = self._completed(specs)
         self._names = {service.name: name for name, service in release.services.items()}
         suffix = f"fresh{secrets.token_hex(3)}"
-        sources = [source for part in data.fresh for source in data.stack.sources[part]]
-        if data.snapshot:
-            every_spec = [*self._specs.values(), *(each.spec for each in release.migrations)]
-            sources = [mount["Source"] for spec in every_spec for mount in mounts_of(spec) if is_copied(mount)]
-        self._volumes = PrivateVolumes(cluster, suffix, sources, data.snapshot)
+        empty = [source for part in data.fresh for source in data.stack.sources[part] if not self._has_old_data]
+        every_spec = [*self._specs.values(), *(each.spec for each in release.migrations)] if data.snapshot else []
+        copied = [mount["Source"] for spec in every_spec for mount in mounts_of(spec) if is_copied(mount)]
+        self._volumes = PrivateVolumes(cluster, suffix, empty, copied)
         self._stores = CopiedServices(cluster, suffix)
         self._helpers = CopiedServices(cluster, suffix)
         self._servers: list[SwarmCopy] = []
@@ -74,19 +74,20 @@ class PrivateStack:
         """Start the copies in the order of a first deploy, and return the servers, which have had no request yet."""
         stack, fresh, *_ = self._data
         stores = [part.name for part in fresh if part.kind is PartKind.STORE]
-        self._volumes.fill()
+        if self._snapshot:
+            self._volumes.restore(self._snapshot)
+        self._volumes.adopt_owners()
         self._start_stores([name for name in stores if name in stack.inner_stores])
         self._start_stores([name for name in stores if name not in stack.inner_stores])
         if self._data.on_stores:
             self._data.on_stores(self)
         # Only then can these commands not reach the stack's own data.
-        is_all_fresh = len(fresh) == len(stack.sources) > 1 and not self._snapshot
+        is_all_fresh = len(fresh) == len(stack.sources) > 1 and not self._has_old_data
         before, after = self._installation() if is_all_fresh else self._migrations()
         self._run(before)
         # No request may precede the seeds, because the application may cache what it finds.
         servers = self._start_services(copy_servers)
-        if not self._snapshot:  # again, because Docker fills an empty volume from the image, with the image's owner
-            self._volumes.fill()
+        self._volumes.adopt_owners()  # again, because Docker fills an empty volume from the image, with its owner
         self._run(after)
         return servers
 
@@ -147,7 +148,8 @@ class PrivateStack:
         return max(round(self._deadline - time.monotonic()), 1)
 
     def _completed(self, specs: Mapping[str, Spec]) -> dict[str, Spec]:
-        return {name: self._snapshot.completed(name, spec) if self._snapshot else spec for name, spec in specs.items()}
+        snapshot = self._snapshot if self._has_old_data else None
+        return {name: snapshot.completed(name, spec) if snapshot else spec for name, spec in specs.items()}
 
     def _start_services(self, copy_servers: CopyServers) -> SwarmCopy:
         servers = self._start_servers(copy_servers, self._specs)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+import itertools
+from collections.abc import Collection, Iterable, Iterator
 
 from pytest_swarm.checks.release.stages.swarm.snapshot import Snapshot
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
@@ -16,27 +17,27 @@ _ADOPT = '[ ! -d "$1" ] || { chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(sta
 
 
 class PrivateVolumes:
-    """`sources` name the mounts. The volumes have the stack's label, and go with it. Raises the engine's errors."""
+    """The volumes have the stack's label, and go with it. Raises the engine's errors."""
 
-    def __init__(self, cluster: Cluster, prefix: str, sources: Iterable[str], snapshot: Snapshot | None) -> None:
+    def __init__(self, cluster: Cluster, prefix: str, empty: Collection[str], copied: Iterable[str]) -> None:
+        """`empty` and `copied` are the sources of mounts."""
         self._nodes = [node for node in cluster.nodes if not node.is_down]
-        self._names = {source: f"{prefix}-{number}" for number, source in enumerate(dict.fromkeys(sources))}
-        self._snapshot = snapshot
+        self._names = {source: f"{prefix}-{number}" for number, source in enumerate(dict.fromkeys([*empty, *copied]))}
+        self._empty = empty
         self._files: dict[str, str] = {}
         """The copy of each mount that is a single file."""
         self._filled: list[tuple[Node, str]] = []
 
-    def fill(self) -> None:
-        """Restore the snapshot. Without one, a volume that replaces a bind mount gets that folder's owner and mode."""
-        for source, name in self._names.items():
-            for node in self._nodes if self._snapshot or source.startswith("/") else ():
-                folder = node.client.api.create_volume(name, labels=dict(STACK_LABELS))["Mountpoint"]
-                if self._snapshot is None:
-                    node.run_command(["sh", "-c", _ADOPT, "sh", source, folder])
-                    continue
-                self._filled.append((node, folder))
-                if file := self._snapshot.restore(node, source, folder):
-                    self._files[source] = file
+    def restore(self, snapshot: Snapshot) -> None:
+        for source, node, folder in self._folders(source for source in self._names if source not in self._empty):
+            self._filled.append((node, folder))
+            if file := snapshot.restore(node, source, folder):
+                self._files[source] = file
+
+    def adopt_owners(self) -> None:
+        """Give each empty volume that replaces a bind mount that folder's owner and mode."""
+        for source, node, folder in self._folders(source for source in self._empty if source.startswith("/")):
+            node.run_command(["sh", "-c", _ADOPT, "sh", source, folder])
 
     def mounts_for(self, spec: Spec) -> Iterator[Spec]:
         for mount in mounts_of(spec):
@@ -57,3 +58,8 @@ class PrivateVolumes:
             node, folder = self._filled.pop()
             with contextlib.suppress(*api_errors(RuntimeError)):  # a store that is still stopping may add a file
                 node.run_command(["find", folder, "-mindepth", "1", "-delete"])
+
+    def _folders(self, sources: Iterable[str]) -> Iterator[tuple[str, Node, str]]:
+        for source, node in itertools.product(sources, self._nodes):
+            volume = node.client.api.create_volume(self._names[source], labels=dict(STACK_LABELS))
+            yield source, node, volume["Mountpoint"]

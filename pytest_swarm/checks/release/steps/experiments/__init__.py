@@ -2,5 +2,5 @@
 
 `judging/experiment_decisions.py` chooses each experiment, and draws the conclusion from their results.
 `investigator.py` runs them on private stacks, in which some of the parts that keep state are fresh. `step.py` describes
-those stacks, and connects the experiments to the sweeps.
+those stacks, and connects the experiments to the sweeps. `in_twins.py` repeats a failed start or a generated request.
 """

@@ -6,24 +6,32 @@ import contextlib
 from collections import Counter
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.audits.release.experiments import Investigation, Part
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.experiments import Experiment, Investigation, Part
 from pytest_swarm.analysis.audits.release.observations import Aspect, standing
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.checks.release.errors import sweep_errors
 from pytest_swarm.checks.release.judging.experiment_decisions import Question
-from pytest_swarm.checks.release.judging.reasons import open_questions
+from pytest_swarm.checks.release.judging.reasons import open_questions, open_requests
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.logs.stack_logs import StackLogs
 from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint, PrivateData
 from pytest_swarm.checks.release.stages.swarm.parts import find_parts
 from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
+from pytest_swarm.checks.release.steps.experiments.in_twins import repeat_requests, repeat_start
 from pytest_swarm.checks.release.steps.experiments.investigator import Investigator
+from pytest_swarm.checks.release.steps.experiments.problems import StartsExplainer
 from pytest_swarm.checks.release.steps.step import LaterStep
 from pytest_swarm.runtime.one_line import one_line
+from swarm_loadgen.sweep.messages import Order
 from swarm_loadgen.user_file.accepted import route_of
 
 
 class ExperimentsStep(LaterStep):
+    explainers = (StartsExplainer(),)
     is_observed = False
     _with_schema: frozenset[str] = frozenset()
     """The services that had a database before the release."""
@@ -34,9 +42,13 @@ class ExperimentsStep(LaterStep):
 
     def run(self) -> None:
         early = {each.location or each.route for each in self._files.early_failures}
-        if not (questions := open_questions(self._stack.table.cells(), early)):
+        cells = self._stack.table.cells()
+        questions, requests = open_questions(cells, early), open_requests(cells)
+        updates = of_kind(self._stack.timeline.operations, OperationKind.UPDATE)
+        has_failed_update = any(update.has_failed for update in updates)
+        if not (questions or requests or has_failed_update):
             return
-        if obstacle := self._obstacle_to_copies():
+        if obstacle := self._obstacle_to_copies(State.OLD if has_failed_update else State.NEW):
             self._swept.investigation = Investigation(interruption=f"no experiment ran, because {obstacle}")
             return
         progress = self._stack.cluster.progress
@@ -44,9 +56,22 @@ class ExperimentsStep(LaterStep):
         try:
             with progress.durations.of("finding the cause by experiment"):
                 self._swept.end_load()
-                self._swept.investigation = self._investigate(questions)
+                if has_failed_update:
+                    names = {service.name: name for name, service in self._release.services.items()}
+                    self._add(repeat_start(self._swept.twins, names))
+                    return
+                if questions:
+                    self._swept.investigation = self._investigate(questions)
+                if requests:
+                    order = Order(plan=self._files.leads, is_control=True)
+                    self._add(repeat_requests(self._swept.twins, requests, order))
         except sweep_errors() as error:
             self._swept.investigation = Investigation(interruption=f"no experiment ran: {one_line(error)}")
+
+    def _add(self, of_twins: Sequence[Experiment]) -> None:
+        found = self._swept.investigation
+        parts = found.parts or self._swept.twins.parts
+        self._swept.investigation = replace(found, parts=parts, experiments=(*found.experiments, *of_twins))
 
     def _investigate(self, questions: Sequence[Question]) -> Investigation:
         stack = self._stack

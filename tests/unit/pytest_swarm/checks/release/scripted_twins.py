@@ -31,6 +31,10 @@ class ScriptedTwins:
         self.requests = []
         self._lock = threading.Lock()
 
+    @property
+    def parts(self):
+        return tuple(self.site.parts)
+
     def prepare(self):
         self.site.patch.setenv("LOCUST_SKIP_MONKEY_PATCH", "1")  # or the import lets gevent patch this whole process
         import locust  # noqa: F401 - it needs the main thread
@@ -39,13 +43,14 @@ class ScriptedTwins:
         pass
 
     @contextlib.contextmanager
-    def running(self, state, instrument=None):
+    def running(self, state, instrument=None, *, is_first_deploy=False):
         from swarm_loadgen.crawl.crawler import Crawler
 
         self.started.append(state)
         if reason := self.site.twin_failure(state, self.started.count(state)):
-            raise CopyFailed(reason)
+            raise CopyFailed(reason, crashed="shop_web" * (reason == "exits"))
         twin = Fake(state=state, data=copy.deepcopy(self.site.data), number=self.started.count(state), users=0)
+        twin.is_first_deploy = is_first_deploy
 
         def sign_in():
             twin.users += 1

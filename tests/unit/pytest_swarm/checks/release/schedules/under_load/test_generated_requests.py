@@ -54,7 +54,7 @@ def test_a_site_without_links_needs_only_two_twins(stack):
     [
         ([State.MIGRATED, State.OLD_WEB], SkewCause.MIGRATION),
         ([State.MIGRATED, State.NEW], SkewCause.MIGRATION_OF_BOTH),
-        ([State.NEW], SkewCause.NEW_VERSION),
+        ([State.NEW], SkewCause.OWN_FAULT),
         ([State.OLD_WEB], SkewCause.NEW_DATA),
     ],
 )
@@ -72,13 +72,17 @@ def test_the_twins_error_is_the_evidence_of_its_failed_link(stack):
     assert "KeyError: 'total'" in str(problem)
 
 
-def test_a_link_that_fails_like_a_task_belongs_to_its_problem(stack):
+def test_a_link_that_fails_like_a_task_belongs_to_its_problem_unless_an_experiment_separates_them(stack):
     def respond(state, path, started):
         return 500 if (state, path, started) == (State.NEW, "/list", State.OLD) else 200
 
-    (problem,) = stack(app=failing_in(State.NEW), respond=respond).release().audit.problems
+    def not_in_a_first_deploy(request):
+        return "Home" if request.twin.is_first_deploy else failing_in(State.NEW)(request)
+
+    (problem,) = stack(app=not_in_a_first_deploy, respond=respond).release().audit.problems
 
     assert {failure.route for failure in problem.failures} == {"GET /list", "GET /about"}
+    assert len(stack(app=failing_in(State.NEW), respond=respond).release().audit.problems) == 2
 
 
 def test_a_link_that_fails_later_than_another_has_its_own_problem(stack):
@@ -88,7 +92,7 @@ def test_a_link_that_fails_later_than_another_has_its_own_problem(stack):
             "/help": 500 if request.state is State.NEW else 200,
         }
 
-    assert stack(app=site_of(pages)).release().messages == [SkewCause.MIGRATION_OF_BOTH, SkewCause.NEW_VERSION]
+    assert stack(app=site_of(pages)).release().messages == [SkewCause.MIGRATION_OF_BOTH, SkewCause.OWN_FAULT]
 
 
 @pytest.mark.parametrize(("status", "rollout"), [(404, Safety.UNSAFE), (410, Safety.UNSAFE), (403, Safety.SUSPECT)])
@@ -193,7 +197,7 @@ def test_requests_that_destroy_data_harm_every_state_alike(stack):
 
     assert is_clean(site)
     assert {"GET /notes/*/poista", "POST /settings"} < set(site.audit.generated_routes)
-    assert stack(app=hostile, data=data | {"broken": "poista"}).release().messages == [SkewCause.NEW_VERSION]
+    assert stack(app=hostile, data=data | {"broken": "poista"}).release().messages == [SkewCause.OWN_FAULT]
 
 
 def test_what_looks_dangerous_is_sent_last_and_a_logout_never(stack):
@@ -216,7 +220,7 @@ def test_a_record_with_a_random_id_is_found_again_by_its_route(stack):
             return 500 if request.state is State.NEW else "A note"
         return links_to(own) if request.path == "/" else 404
 
-    assert stack(app=app).release().messages == [SkewCause.NEW_VERSION]
+    assert stack(app=app).release().messages == [SkewCause.OWN_FAULT]
 
 
 def test_a_large_section_leaves_room_for_the_others_and_the_rest_is_counted(stack):
@@ -280,3 +284,25 @@ def test_only_a_built_in_load_that_outlasts_the_release_gets_sweeps(keywords, is
 def test_an_excluded_path_that_could_match_nothing_is_rejected():
     with pytest.raises(BadLoad, match="a pattern for a path"):
         parse_settings({"locustfile": "locustfile.py", "exclude_paths": "admin"})
+
+
+@pytest.mark.parametrize(
+    ("in_first_deploy", "title"),
+    [
+        ({"/notes/1": "", "/notes/2": ""}, "fails on the data that the old version left in cache or db"),
+        ({"/notes/1": 500, "/notes/2": 500}, "fails on the new version by itself, also with fresh tasks, cache and db"),
+        ({"/notes/1": "", "/notes/2": 500}, "the run does not show why"),
+        ({"/notes/1": ""}, "the run does not show why"),
+        ({}, "the run does not show why"),
+    ],
+)
+def test_an_experiment_repeats_a_failed_link_in_a_first_deploy(stack, in_first_deploy, title):
+    def pages(request):
+        old_notes = {"/notes/1": "", "/notes/2": 500 if request.state is State.NEW else ""}
+        return in_first_deploy if request.twin.is_first_deploy else old_notes
+
+    site = stack(app=site_of(pages)).release()
+
+    (problem,) = site.audit.problems
+    assert title in problem.result
+    assert site.private_stacks == []  # those share the stack's stores
