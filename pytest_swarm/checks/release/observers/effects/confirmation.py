@@ -15,6 +15,7 @@ from pytest_swarm.runtime import clock
 
 SetUp = Callable[[State], contextlib.AbstractContextManager[Callable[[], None]]]
 """Builds a state, and yields a function that causes the jobs of one round in it."""
+_CLEAN_ROUNDS = 2
 _FAILED_ROUNDS = 6
 _MAX_ROUNDS = 10
 _ASSURED_ROUNDS = 8
@@ -42,11 +43,10 @@ class Confirmation:
 
     def run(self, set_up: SetUp, states: Collection[State], *, may_be_doubled: bool = False) -> None:
         """`states` are those that the release has had."""
-        lacks_effects = any(share.part for each in self.rates() for share in each.seen.values())
         # The errors of a worker confirm the losses in their state.
-        if self._failed_states() or not (lacks_effects or may_be_doubled):
+        if self._failed_states() or not (self._lacks_effects() or may_be_doubled):
             return
-        self._repeat(set_up, State.NEW, lambda _: self._has_changed())
+        self._repeat(set_up, State.NEW, lambda _: self._has_changed() or self._is_cleared())
         if any(map(is_decisive, self._doubts(DROPPED))):
             self._effects.is_redirected = self._effects.writes_elsewhere()
         if self._doubts(DROPPED):
@@ -54,6 +54,14 @@ class Confirmation:
         if self._doubts(DOUBLED):
             self._repeat(set_up, State.OLD_COPIES, lambda _: not self._doubts(DOUBLED))
         self._confirm_losses(set_up, [state for state in REPEATABLE if state in states])
+
+    def _lacks_effects(self) -> bool:
+        return any(share.part for each in self.rates() for share in each.seen.values())
+
+    def _is_cleared(self) -> bool:
+        """Whether the missing effects were only late, and the rounds have neither lacked nor repeated one."""
+        is_clean = not self._lacks_effects() and all(cell.judgment is Judgment.PASSED for cell in self.cells())
+        return is_clean and len(self._effects.rounds) >= _CLEAN_ROUNDS
 
     def _has_changed(self) -> bool:
         """Whether the new version has differed in so many rounds that only a control can clear it."""

@@ -135,3 +135,9 @@ def test_nothing_fails_without_its_control(monkeypatch):
 
     cells = Confirmation(release.effects, release.rates).cells()
     assert [cell.judgment for cell in cells if cell.symptom == DROPPED] == [Judgment.SUSPECT]
+
+
+def test_effects_that_were_ahead_only_once_need_two_rounds(monkeypatch):
+    release = SimulatedRelease(monkeypatch, 0, new=lambda each: 1 + (each.state is State.NEW and each.backlog is None))
+
+    assert (release.run().failed, len(release.effects.rounds)) == (set(), 2)
