@@ -71,12 +71,27 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
         )
 
 
+class OldRecords(Struct, frozen=True):
+    """The new version fails on each record that the old one has created through a route, and serves all of its own."""
+
+    route: str
+    status: Annotated[int, Meta(description="Of the reads that fail.")]
+    old: _Count
+    new: _Count
+
+    def has_route(self, other: str) -> bool:
+        """Whether a route reads or changes these records, as `GET /notes/*` does those of `POST /notes`."""
+        collection = self.route.partition(" ")[2].rstrip("/")
+        return f"{other.partition(' ')[2]}/".startswith(f"{collection}/")
+
+
 class Investigation(Struct, frozen=True, omit_defaults=True):
     """The experiments of one release, in their order."""
 
     parts: Annotated[tuple[Part, ...], Meta(description="An experiment replaces the first few of these.")] = ()
     experiments: tuple[Experiment, ...] = ()
     interruption: Annotated[str, Meta(description="Why further experiments did not run.")] = ""
+    old_records: tuple[OldRecords, ...] = ()
 
 
 NO_INVESTIGATION = Investigation()

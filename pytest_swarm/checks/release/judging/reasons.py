@@ -176,6 +176,8 @@ class Reasons:
         tried = "" if cell.subject.visitor is Visitor.GENERATED else _tried(conclusion)
         if conclusion.cure:
             return _of_parts(cell, conclusion)._replace(tried=tried)
+        if of_records := self._of_old_records(cell):
+            return of_records
         if conclusion.dependence is Dependence.NONE:
             replaced = conclusion.without_effect or self._investigation.parts
             parts = listed(map(str, replaced), most=len(replaced))
@@ -186,6 +188,17 @@ class Reasons:
         hits_new_users = any(other.subject.visitor is Visitor.NEW for other in self._same_as(cell, State.NEW))
         tried = "; ".join([*([tried] if hits_new_users else []), *self._obstacles(cell)])
         return Reason(SkewCause.NEW_VERSION, title, seen=folders, tried=tried, has_fix=False)
+
+    def _of_old_records(self, cell: Cell) -> Reason | None:
+        """Another route shares that cause if all errors were first logged for the routes of those records."""
+        erring = {other.example.during for other in self._in(State.NEW)} - {""}
+        for records in self._investigation.old_records:
+            is_related = records.has_route(_what(cell)) or (erring and all(map(records.has_route, erring)))
+            if is_related and records.status == cell.example.status:
+                title = f"{_what(cell)} fails on the records that the old version created"
+                proof = f"all {records.old} that {records.route} created before the release fail when they are read"
+                return Reason(SkewCause.OLD_RECORDS, title, proof=f"{proof}, and none of {records.new} from after it")
+        return None
 
     def _of_returning_users(self, cell: Cell) -> Reason:
         proof = self._proof_by_users(cell)

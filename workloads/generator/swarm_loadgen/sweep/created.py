@@ -66,12 +66,13 @@ class CreatedRecords:
     def read_back(self, excluded: Sequence[str]) -> Iterator[ReadRecord]:
         """Read an even sample of each route's records, in each way that finds its first ones."""
         for route, own in self._of_routes.items():
-            found: dict[str, list[bool]] = defaultdict(list)
+            exists: dict[str, list[bool]] = defaultdict(list)
             for created in [*own[:_TRIAL], *own[_TRIAL : -_TRIAL : len(own) // _MAX_READ + 1], *own[_TRIAL:][-_TRIAL:]]:
                 for way, read in _reads_of(created).items():
-                    if found[way] != [False] * _TRIAL and not matches(target_of(read.url), excluded):
-                        found[way].append(_is_found(read, created.headers))
-                        yield ReadRecord(route, way, created.time, found[way][-1])
+                    if exists[way] != [False] * _TRIAL and not matches(target_of(read.url), excluded):
+                        is_found, status = _result_of(read, created.headers)
+                        exists[way].append(is_found or status >= 500)
+                        yield ReadRecord(route, way, created.time, is_found, status)
 
 
 def _reads_of(created: _Created) -> dict[str, _Read]:
@@ -101,16 +102,17 @@ def _reads_of(created: _Created) -> dict[str, _Read]:
     }
 
 
-def _is_found(read: _Read, headers: Mapping[str, str]) -> bool:
+def _result_of(read: _Read, headers: Mapping[str, str]) -> tuple[bool, int]:
+    """Return whether the record is found, and the status, or 0."""
     sent = {name: value for name, value in headers.items() if not name.lower().startswith("content-")}
     try:
         with requests.Session() as session:
             session.trust_env = False
             session.verify = False  # as for FastHttpUser; these requests stay in a disposable cluster
             with session.get(read.url, headers=sent, timeout=TASK_SECONDS, allow_redirects=False, stream=True) as got:
-                return got.ok and (read.member is None or read.member in _members(got.json()))
+                return got.ok and (read.member is None or read.member in _members(got.json())), got.status_code
     except (OSError, ValueError, RecursionError):
-        return False
+        return False, 0
 
 
 def _members(value: object) -> Iterator[tuple[str, object]]:

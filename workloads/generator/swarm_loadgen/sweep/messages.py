@@ -166,6 +166,7 @@ class ReadRecord(NamedTuple):
     way: str
     created: float
     is_found: bool
+    status: int = 0
 
 
 @dataclasses.dataclass(frozen=True)

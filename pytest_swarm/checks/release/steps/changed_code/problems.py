@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.changed_code import TracedFile
@@ -51,7 +50,7 @@ class ChangedCodeExplainer(Explainer):
         for draft in drafts:
             origins = origins_of(draft, run.audits)
             draft.origin = next(iter(origins), None)
-            draft.add("details", *(error.details for error in itertools.islice(errors_of(draft, run.audits), 1)))
+            draft.add("details", next((error.details for error in errors_of(draft, run.audits) if error.details), ""))
             draft.add("at", *map(str, origins))
 
     def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.checks.release.errors import sweep_errors
-from pytest_swarm.checks.release.judging.experiment_decisions import Question
+from pytest_swarm.checks.release.judging.experiment_decisions import Question, conclude
 from pytest_swarm.checks.release.judging.reasons import open_questions, open_requests
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.logs.stack_logs import StackLogs
@@ -25,6 +25,7 @@ from pytest_swarm.checks.release.steps.experiments.in_twins import repeat_reques
 from pytest_swarm.checks.release.steps.experiments.investigator import Investigator
 from pytest_swarm.checks.release.steps.experiments.problems import StartsExplainer
 from pytest_swarm.checks.release.steps.step import LaterStep
+from pytest_swarm.checks.release.steps.witness.records import old_records
 from pytest_swarm.runtime.one_line import one_line
 from swarm_loadgen.sweep.messages import Order
 from swarm_loadgen.user_file.accepted import route_of
@@ -62,11 +63,24 @@ class ExperimentsStep(LaterStep):
                     return
                 if questions:
                     self._swept.investigation = self._investigate(questions)
+                    self._compare_records(questions)
                 if requests:
                     order = Order(plan=self._files.leads, is_control=True)
                     self._add(repeat_requests(self._swept.twins, requests, order))
         except sweep_errors() as error:
-            self._swept.investigation = Investigation(interruption=f"no experiment ran: {one_line(error)}")
+            found = self._swept.investigation
+            which = "no further experiment" if found.experiments else "no experiment"
+            self._swept.investigation = replace(found, interruption=f"{which} ran: {one_line(error)}")
+
+    def _compare_records(self, questions: Sequence[Question]) -> None:
+        """Seeds may write the old format too, so a failure in a first deploy does not rule out the old records."""
+        found = self._swept.investigation
+        timeline = self._stack.timeline
+        lacks_cure = any(not conclude(each.key, found).cure for each in questions)
+        if lacks_cure and self._files.has_records and self._stack.load.workload.crawl and not timeline.is_rolled_back:
+            with self._swept.twins.of_now() as site:
+                reads = self._files.read_back(site.address, self._stack.load.workload.exclude_paths)
+            self._swept.investigation = replace(found, old_records=tuple(old_records(reads, timeline.state_at)))
 
     def _add(self, of_twins: Sequence[Experiment]) -> None:
         found = self._swept.investigation

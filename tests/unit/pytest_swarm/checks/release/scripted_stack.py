@@ -102,8 +102,12 @@ class Locust:
         if self.order.reads_back:
             update = site.cluster.operations[-1]
             times = (1.8e9, update.started + 0.1, update.finished + 0.0001)
-            found = [(time, sign == "+") for time, own in zip(times, site.read_back, strict=True) for sign in own]
-            return Result(1, (), records=[ReadRecord("POST /notes", "its id", *each) for each in found])
+            found = [
+                (time, sign == "+", 500 * (sign == "!"))
+                for time, own in zip(times, site.read_back, strict=True)
+                for sign in own
+            ]
+            return Result(1, (), records=[ReadRecord(site.created_by, "its id", *each) for each in found])
         if self.order.target.startswith("old"):
             return Result(1, self.tasks, steps=self._steps(self._respond_in_control, "copy"))
         if self.order.target.startswith("fresh"):
@@ -178,7 +182,8 @@ class Site:
     app: object = None
     """If it is set, twins of it are crawled: see `ScriptedTwins`."""
     read_back: tuple = ()
-    """Whether each record is found, as + or -: those from before the update, during it, and after it."""
+    """Each record as + (found), - or ! (an error): those from before the update, during it, and after it."""
+    created_by: str = "POST /notes"
     data: dict = dataclasses.field(default_factory=dict)
     twin_failure: object = lambda *_: ""
     """Gets the state of a twin, and its number among those of that state. Returns why it does not start."""

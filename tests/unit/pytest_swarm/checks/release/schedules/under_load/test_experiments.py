@@ -59,6 +59,23 @@ def test_the_verdict_names_the_one_part_that_cures_the_failure(stack, part, titl
     assert len(site.private_stacks) <= 3
 
 
+@pytest.mark.parametrize(
+    ("read_back", "created_by", "title"),
+    [
+        (("!!!", "!+", "++"), "POST /list", "GET /list fails on the records that the old version created"),
+        (("!!!", "!+", "++"), "POST /lists", "by itself"),
+        (("!!!", "!!", "!!"), "POST /list", "by itself"),
+        (("!+!", "++", "++"), "POST /list", "by itself"),
+        (("---", "++", "++"), "POST /list", "by itself"),
+    ],
+)
+def test_records_of_both_versions_are_compared_if_the_seeds_fail_too(stack, read_back, created_by, title):
+    site = stack(on_new, app=lambda _: "Home", read_back=read_back, created_by=created_by).release()
+
+    (problem,) = site.problems
+    assert title in problem.title
+
+
 def test_the_experiments_add_nothing_that_the_verdict_counts(stack):
     cured, broken = (stack(on_new, in_experiment=cured_by(part)).release() for part in ("cache", "nothing"))
 
