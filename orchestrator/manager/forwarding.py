@@ -30,6 +30,7 @@ WRITE_OUTCOME_TIMEOUT_S = 3.0
 """How long to wait for a deposed leader to return a write's outcome, which it learns from its successor."""
 QUERY_TIMEOUT_S = 20.0
 _QUERY_TIMEOUT = aiohttp.ClientTimeout(total=QUERY_TIMEOUT_S, sock_connect=CONNECT_TIMEOUT_S)
+_CONNECTION_ERRORS = (aiohttp.ClientConnectionError, aiohttp.ClientPayloadError, TimeoutError)
 _SAFE_METHODS = ("GET", "HEAD")
 _HOP_BY_HOP = frozenset(
     ("connection", "keep-alive", "transfer-encoding", "te", "trailer", "upgrade", "host", "content-length")
@@ -138,11 +139,13 @@ class Forwarder:
             try:
                 forwarded = proxied.send(self._http, url, self._tls())
                 return await self._until_deposed(leader, forwarded, grace_s)
-            except (aiohttp.ClientConnectionError, TimeoutError, _Deposed) as error:
+            except (*_CONNECTION_ERRORS, _Deposed) as error:
                 if proxied.response_started:
                     # Aborting the connection signals a truncated response to the client.
                     proxied.abort()
-                    raise
+                    if isinstance(error, ConnectionResetError):  # the client has left
+                        raise
+                    raise LostLeadership from error
                 is_retryable = isinstance(error, aiohttp.ClientConnectorError) or request.method in _SAFE_METHODS
                 if not is_retryable:
                     raise LostLeadership from error
@@ -163,7 +166,7 @@ class Forwarder:
                 if not upstream.ok:
                     raise Unavailable(f"the leader returned {upstream.status} for {method} {path}")
                 return await upstream.json()
-        except (aiohttp.ClientConnectionError, TimeoutError) as error:
+        except _CONNECTION_ERRORS as error:
             raise NoLeader from error
 
     async def _until_deposed(

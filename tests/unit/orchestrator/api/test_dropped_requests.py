@@ -66,6 +66,24 @@ def test_a_forwarded_request_that_its_client_drops_is_one_quiet_line(
     assert [(record.levelname, record.exc_info) for record in caplog.records] == [("DEBUG", None)]
 
 
+@pytest.mark.parametrize("error", [aiohttp.ClientPayloadError, aiohttp.ServerDisconnectedError, TimeoutError])
+def test_a_leader_that_dies_during_its_response_is_one_line(error, caplog, monkeypatch) -> None:
+    @contextlib.asynccontextmanager
+    async def cut_response(*_, **__):
+        async def chunks():
+            yield b"["
+            raise error
+
+        yield SimpleNamespace(status=200, headers={}, content=SimpleNamespace(iter_any=chunks))
+
+    caplog.set_level(logging.INFO, "orchestrator")
+    monkeypatch.setitem(globals(), "leader_response", cut_response)
+
+    serve(forward, is_connected=True)
+
+    assert [(record.levelname, record.exc_info) for record in caplog.records] == [("INFO", None)]
+
+
 @pytest.mark.parametrize(("error", "is_connected"), [(ConnectionResetError, True), (KeyError, False)])
 def test_any_other_error_keeps_its_traceback(
     error: type[Exception], is_connected: bool, caplog: pytest.LogCaptureFixture
