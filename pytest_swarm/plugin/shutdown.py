@@ -17,6 +17,7 @@ from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_
 from pytest_swarm.analysis.sample import is_sample
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from pytest_swarm.checks.shutdown.check import add_audit, has_confirmed_fault, is_judged
+from pytest_swarm.checks.shutdown.earlier import EarlierChecks
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import Location
@@ -29,6 +30,7 @@ from pytest_swarm.verdict.outcome import is_limited
 
 _WARNINGS_KEY = pytest.StashKey[dict[str, tuple[str, Location]]]()
 """The first warning of each fault."""
+_EARLIER_KEY = pytest.StashKey[EarlierChecks]()
 
 
 class ShutdownAfterTest:
@@ -49,7 +51,8 @@ class ShutdownAfterTest:
         self._swarm = swarm
         self._runs = runs
         self._budget = budget
-        self._check = ShutdownAfterLoads(swarm, is_turned_off=is_turned_off, lasting=lasting)
+        earlier = item.config.stash.setdefault(_EARLIER_KEY, EarlierChecks())
+        self._check = ShutdownAfterLoads(swarm, is_turned_off=is_turned_off, lasting=lasting, earlier=earlier)
         self._checked: list[LoadRun] = []
         self._has_passed = False
 

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.checks.shutdown import after_loads as shutdown
+from pytest_swarm.checks.shutdown import earlier
 from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.checks.shutdown.reach import ClientKind
 from pytest_swarm.cluster.services.service_spec import Deployment
@@ -57,6 +58,14 @@ class FakeService:
 
     def inspect(self) -> dict:
         return {"Spec": {"TaskTemplate": self._tasks[-1]["Spec"]}}
+
+
+@pytest.fixture(autouse=True)
+def image_ids(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The last one is the content of every image."""
+    ids = ["sha256:1"]
+    monkeypatch.setattr(earlier, "_image_id", lambda *_: ids[-1])
+    return ids
 
 
 @pytest.fixture
@@ -396,3 +405,25 @@ def test_a_lasting_service_is_tested_only_if_it_can_fail_the_run(
     audit = shutdown.ShutdownAfterLoads(swarm, lasting=[web]).audit_of(result, web, web)
 
     assert bool(audit.stops) is is_tested
+
+
+def test_a_session_checks_the_same_image_and_settings_once(faulty, image_ids, monkeypatch) -> None:
+    swarm = SimpleNamespace(network="network", nodes=[SimpleNamespace(address="n1")], confidential=())
+    swarm.log_archive = mock.Mock()
+    trial = mock.Mock(side_effect=shutdown.ShutdownTrial)
+    monkeypatch.setattr(shutdown, "ShutdownTrial", trial)
+    session = earlier.EarlierChecks()
+    faulty.add("web:3")
+
+    def checks_in_a_test_of(old: str, new: str, name: str = "web") -> int:
+        trial.reset_mock()
+        swarm.services = [web := FakeService(name, (old, BEFORE), (new, DURING))]
+        audit = shutdown.ShutdownAfterLoads(swarm, earlier=session).audit_of(update(), web, web)
+        assert (audit.service, audit.image) == (name, new)
+        return trial.call_count
+
+    assert [checks_in_a_test_of(old, "web:2") for old in ("web:1", "web:1", "web:0")] == [1, 0, 0]
+    assert [checks_in_a_test_of(old, "web:3") for old in ("web:1", "web:1", "web:0")] == [1, 0, 1]
+    assert checks_in_a_test_of("web:1", "web:2", name="api") == 1
+    image_ids.append("sha256:2")
+    assert checks_in_a_test_of("web:1", "web:2") == 1
