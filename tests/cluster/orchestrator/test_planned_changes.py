@@ -143,6 +143,15 @@ def test_a_drain_times_out_and_reports_the_requests_it_cut_off(deploy: Callable[
     assert run.lost <= sum(cut_off) <= run.lost + len(cut_off), (errors, run.explain())
 
 
+def test_the_label_that_a_drain_timeout_prints_ends_the_losses(deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=2, env={"BLOCK_SECONDS": "8"}, labels={"swarm.drain-timeout": "60s"})
+
+    with load(web, rate=2, late_after=5, targets="all-nodes") as run:
+        web.update(image=NEXT_IMAGE)
+
+    assert run.lost == 0, run.explain()
+
+
 def test_pausing_keep_alive_clients_need_no_graceful_shutdown(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3, env=QUICK)
 
