@@ -63,5 +63,6 @@ def _changed_routes(run: Measured) -> list[str]:
 
 def how_found(failures: Sequence[TaskFailure]) -> str:
     """Return the evidence that a problem's requests are not all in the Locust file, or ""."""
-    is_generated = any(failure.visitor is Visitor.GENERATED for failure in failures)
-    return "by following the application's own links, forms and OpenAPI document" if is_generated else ""
+    are_generated = [failure.visitor is Visitor.GENERATED for failure in failures]
+    extent = "" if all(are_generated) else "partly "
+    return f"{extent}by following the application's own links, forms and OpenAPI document" if any(are_generated) else ""
