@@ -85,9 +85,7 @@ class _Comparison:
         shrinkage = (self.old.rows or 0) - (self.new.rows or 0)
         if not gone and shrinkage <= 0:
             return {}, 0
-        # A row with a new key, or an exact duplicate of the only one that is left.
-        kept = [column for column in self.old.values if column in self.new.columns]
-        moved = self._paired(twins_in(gone, self.new, kept))
+        moved = self._paired(self._in_own_table(gone))
         if is_plausible(len(moved), len(gone), self.new):
             return moved, 0
         gained = len(moved)
@@ -108,6 +106,17 @@ class _Comparison:
         if not (self.is_dropped or are_comparable(self.old, self.new)):
             return moved, self._by_count(shrinkage - gained)
         return moved, by_sample if self.old.is_whole else max(by_sample, shrinkage - gained)
+
+    def _in_own_table(self, gone: Rows) -> Rows:
+        """Return the rows that have a new key, and the exact duplicates of the only one that is left."""
+        kept = [column for column in self.old.values if column in self.new.columns]
+        twins = twins_in(gone, self.new, kept)
+        if not are_comparable(self.old, self.new):
+            return twins
+        # A load writes equal rows again and again, so one with a new key stands only for a row that was unique.
+        stayed = {key: row for key, row in (self.new.sample or {}).items() if key in self.rows}
+        known = twins_in(gone, self.old, kept) | twins_in(gone, self.new._replace(sample=stayed), kept)
+        return {key: row for key, row in twins.items() if key in known}
 
     def _by_count(self, missing: int) -> int:
         """Return how many rows a table without a key has lost, unless it has only lost its duplicates."""

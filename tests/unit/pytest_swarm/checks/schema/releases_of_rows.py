@@ -39,6 +39,11 @@ RELEASES = {
         f"DELETE FROM users; INSERT INTO users SELECT n + 100, 'x', n FROM {THOUSAND} WHERE n < 30",
         ["users has other rows in place of at least 20"],
     ),
+    "refilled with equal rows by the load": (
+        "UPDATE users SET age = id % 5",
+        f"DELETE FROM users; INSERT INTO users SELECT n + 100, 'secret-name', n FROM {THOUSAND} WHERE n < 5",
+        ["users went from 20 rows to 5"],
+    ),
     "refilled with the same keys": (
         "",
         f"DELETE FROM users; INSERT INTO users SELECT n, 'x', n + 1 FROM {THOUSAND} WHERE n < 20",
