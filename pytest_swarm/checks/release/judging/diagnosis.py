@@ -127,13 +127,14 @@ def _add_failures(
             homes += groups.of_sessions()
         group = group or next(iter(homes), None) or groups.of(found[failure])
         group.failures.append(failure)
-        if _PART_OF.get(cause := found[failure].cause) is group.reason.cause and cause.fix:
-            group.opposite = cause
         firsts.setdefault(first.state, group)
         if not failure.is_denied:
             by_symptom[symptom] = group
         for cell in failures[failure]:
             group.states.add(cell.state)
+            # One request may fail in both directions, so each of its states counts.
+            if _PART_OF.get(cause := reasons.of(cell).cause) is group.reason.cause and cause.fix:
+                group.opposite = cause
             for name in filter(None, (failure.route, failure.task)):
                 by_name.setdefault((cell.state, name), group)
     return firsts

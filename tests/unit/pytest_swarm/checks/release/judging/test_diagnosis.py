@@ -1,5 +1,7 @@
 """A problem says only what its cells show, and hides only the warnings that belong to it."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
@@ -16,6 +18,8 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.checks.release.judging import diagnosis
+from pytest_swarm.checks.release.judging.reasons import Reason
 from pytest_swarm.checks.release.judging.views import audit_from
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.checks.release.schedules.under_load.test_problems import swept
@@ -120,3 +124,21 @@ def test_an_error_that_did_not_recur_belongs_to_the_request_that_logged_it(durin
     (problem,) = audit_from([request(), logged]).problems
 
     assert [each.line for each in problem.errors] == quoted
+
+
+@pytest.mark.parametrize(
+    ("line", "routes"),
+    [("KeyError: 'total'", [["GET /list", "GET /other"]]), ("OSError: disk", [["GET /list"], ["GET /other"]])],
+)
+def test_a_failure_without_a_cause_joins_another_only_with_the_same_error(line, routes):
+    found = {"GET /list": Reason(SkewCause.OWN_FAULT), "GET /other": Reason(SkewCause.NEW_VERSION, has_fix=False)}
+    failed = []
+    for route, text in zip(found, ["KeyError: 'total'", line], strict=True):
+        subject = Subject(Aspect.STATUS, route, route, Visitor.NEW)
+        failed.append(cell(subject, "500", Example("returns 500", route, 500), FAILED, State.NEW))
+        logged = error("web", text, FAILED)
+        failed.append(replace(logged, example=replace(logged.example, during=route)))
+
+    problems = diagnosis.problems_of(failed, [], SimpleNamespace(of=lambda cell: found[cell.example.route]))
+
+    assert [[failure.route for failure in problem.failures] for problem in problems] == routes

@@ -34,6 +34,14 @@ def test_a_form_that_only_the_other_version_rejects_is_one_problem(stack, pairs,
     assert site.rollout == "unsafe"
 
 
+def test_the_fix_of_a_merged_problem_covers_both_directions(stack):
+    (problem,) = stack(form=rejecting(("old", "new"), ("new", "old"))).release().audit.problems
+
+    assert SkewCause.OLD_PAGE.fix in problem.fix
+    assert SkewCause.NEW_REQUEST.fix in problem.fix
+    assert not problem.version
+
+
 def test_without_an_overlap_only_open_pages_of_the_old_version_count(stack):
     sites = [stack(form=rejecting(pair), mode=ONE_REPLICA) for pair in [("old", "new"), ("new", "old")]]
 
