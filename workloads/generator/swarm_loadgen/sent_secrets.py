@@ -93,7 +93,9 @@ def _members(name: str, value: object, depth: int) -> Iterator[tuple[str, str]]:
 @functools.lru_cache(maxsize=1024)
 def _in_header(name: str, text: str) -> tuple[Secret, ...]:
     is_named = is_secret_name(name)
-    values = filter(None, request_values({name: text}, None, ""))
+    values = (value for value in request_values({name: text}, None, "") if value)
+    if name.lower() == "referer":  # its query may have a path, as in `?next=/orders`
+        values = (value for value in values if not (value.startswith("/") and is_ordinary(value)))
     return tuple(Secret(value, name, is_named) for value in values if is_named or not is_plain_word(value))
 
 

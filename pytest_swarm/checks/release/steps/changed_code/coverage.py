@@ -24,6 +24,7 @@ from pytest_swarm.checks.release.steps.changed_code.blocks import Outline
 from pytest_swarm.checks.release.steps.changed_code.literals import without_literals
 from pytest_swarm.stack.file_kinds import is_settings_file
 from pytest_swarm.stack.git_diffs import Hunk, hunks_between, unified
+from swarm_loadgen.masking import printable
 
 _NO_CODE = {
     "python": re.compile(r"[\s)\]},:]*(?:(?:else|try|finally)\s*:\s*)?(?:#.*)?"),
@@ -58,7 +59,7 @@ class FileChange:
 
     def traced(self, number: int, reports: HookReports, doubt: str, redact: Callable[[str], str]) -> TracedFile:
         """`doubt` says why a line may have run without a report."""
-        path = redact(self.source.path)
+        path = printable(self.source.path)  # unmasked, because frames and annotations must match it
         old, new = (without_literals(lines, PurePosixPath(path).suffix) for lines in (self._old, self._new))
         if not self.runtime:
             unknown = "" if is_settings_file(PurePosixPath(path)) else _OTHER_LANGUAGE

@@ -43,6 +43,12 @@ def test_an_ordinary_value_stays_in_a_diagnosis(value: object) -> None:
     assert mask_after(json.dumps({"status": value}).encode(), "/?sort=address&key=address")(line) == line
 
 
+def test_an_ordinary_path_in_the_query_of_a_referer_is_no_secret() -> None:
+    found = secrets_of({"Referer": "http://web/edit?next=/orders&share=/s/aB3dE5fG"}, b"", "/")
+
+    assert {secret.value for secret in found} == {"/s/aB3dE5fG"}
+
+
 def test_distinct_values_are_bounded_and_leave_room_for_a_password() -> None:
     sent = SentSecrets()
     for number in range(10_000):

@@ -87,7 +87,9 @@ def test_a_template_does_not_hide_what_is_known(monkeypatch):
     assert (str(audit), audit.metrics()) == ("Ran 2 of 2 changed functions; not traced: home.erb.", {"code_not_run": 0})
 
 
-@pytest.mark.parametrize(("path", "metrics"), [("Main.java", {}), ("config/app.yml", {"code_not_run": 0})])
+@pytest.mark.parametrize(
+    ("path", "metrics"), [("Main.java", {}), ("correct-horse/a.html", {}), ("config/app.yml", {"code_not_run": 0})]
+)
 def test_other_files_are_named_as_not_traced(monkeypatch, path, metrics):
     stack = TracedStack(monkeypatch, sources=[ChangedSource(path)])
     audit = stack.trace()
