@@ -128,7 +128,7 @@ class TaskStopper:
         spec = self._subject.spec
         if not self._subject.may_stop_tasks and has_writable_volume(spec):
             reason = "its tasks must keep running, and a copy would write to their volume"
-            raise ShutdownNotTested(reason, remedy="Deploy the service in the test itself.")
+            raise ShutdownNotTested(reason, remedy="That needs a test which deploys the service, and has not failed.")
         self._node_id = self._node_id or self._usable_node()
         private = copy_spec(spec, f"stop-{secrets.token_hex(3)}", self._node_id, {SERVICE_LABEL: "shutdown"}, {})
         return self._swarm.service(self._swarm.create_service(private))
