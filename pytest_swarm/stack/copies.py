@@ -133,6 +133,8 @@ class CopiedServices:
         private = copy_spec(spec, self._suffix, node_id, STACK_LABELS, ports)
         if is_full:
             private["TaskTemplate"]["ContainerSpec"] = {**spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
+        else:  # the caller waits for the copy itself, whereas swarmd would wait 5 s for a worker to listen
+            private["Labels"]["swarm.readiness"] = "off"
         self._specs[name] = spec
         self.ids[name] = self._cluster.create_service(private)
 

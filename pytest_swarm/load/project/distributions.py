@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import csv
+import functools
 import importlib.metadata
 import json
 import re
@@ -27,6 +28,7 @@ def installed_in(sites: Iterable[Path]) -> dict[str, InstalledPackage]:
     return installed
 
 
+@functools.cache  # each twin of a release needs them again
 def _read(info: Path) -> InstalledPackage | None:
     source = importlib.metadata.Distribution.at(info)
     if not any(map(source.read_text, ("METADATA", "PKG-INFO"))):  # left by an interrupted installation
