@@ -67,6 +67,6 @@ def _crash(planned: Experiment, service: str, error: str) -> Experiment:
 
 
 def _tally(key: FailureKey, status: int, sent: Sequence[Generated]) -> Recurrence:
-    own = [each for each in sent if route_of(each.record) == key[1]]
+    own = [each for each in sent if each.records and route_of(each.record) == key[1]]
     failures = sum(each.record.status == status for each in own)
     return Recurrence(key, attempts=len(own), failures=failures, successes=sum(each.has_worked for each in own))
