@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import itertools
+import json
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -61,16 +62,19 @@ def _reads(result: Result) -> dict[object, Generated]:
 def _differences(old: Generated, new: Generated, again: Generated, mask: Mask) -> list[str]:
     if old.body == new.body:
         return []
-    responses = [Response(200, headers=_AS_JSON, body=each.body.encode()) for each in (old, new, again)]
+    bodies = [each.body for each in (old, new, again)]
+    responses = [Response(200, headers=_AS_JSON, body=body.encode()) for body in bodies]
     if all(isinstance(response.document, dict | list) for response in responses):
         before, now, later = (values_of(response, Ownership()) for response in responses)
         if difference := compare(now, before.shared_with(later), (), mask)[0]:
             return [difference]
-    if not any(_lasting_changes(old.body, new.body, again.body)):
+        # The order of members may differ between processes.
+        bodies = [json.dumps(response.document, ensure_ascii=False, sort_keys=True) for response in responses]
+    if not any(_lasting_changes(*bodies)):
         return []
     # Masking takes longer than comparing, and must see each secret whole.
-    bodies = (without_tokens(mask.redact(each.body)) for each in (old, new, again))
-    return list(map(_describe, _lasting_changes(*bodies)))
+    masked = (without_tokens(mask.redact(body)) for body in bodies)
+    return list(map(_describe, _lasting_changes(*masked)))
 
 
 def _lasting_changes(old: str, new: str, again: str) -> Iterator[_Change]:

@@ -27,6 +27,7 @@ def differences(*bodies, secrets=()):
         (["a\nb", "a\nseen\nb", "a\nseen\nseen\nb"], []),
         (['{"sum": 3, "now": 1}', '{"sum": 4, "now": 2}', '{"sum": 3, "now": 3}'], ['has another value in "sum"']),
         (['[{"id": 1}]', "[]", '[{"id": 1}]'], ['lacks "id : 1"']),
+        (['{"a": 1, "b": 2}', '{"b": 2, "a": 1}', '{"a": 1, "b": 2}'], []),
     ],
 )
 def test_only_what_two_old_twins_agree_on_can_have_changed(bodies, expected):
