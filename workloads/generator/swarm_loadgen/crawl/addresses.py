@@ -87,7 +87,7 @@ def is_plain(target: str) -> bool:
 
 
 def with_query(url: str, pairs: list[tuple[str, str]]) -> str:
-    return f"{url.partition('#')[0].partition('?')[0]}?{urlencode(pairs)}"
+    return f"{url.partition('#')[0].partition('?')[0]}?{urlencode(pairs)}".removesuffix("?")
 
 
 def query_names(url: str) -> tuple[str, ...]:

@@ -161,10 +161,13 @@ class _Crawl:
                 continue
             reply = guest.read(link.url, link.route)
             before = len(offers.links), offers.document
+            values = dict(offers.known.values)
             if "html" not in reply.media_type:
                 learn(offers, reply)
             if (len(offers.links), offers.document) != before:
                 self.sent.append(self._noted(Offer(user, next(self._batches), link.route, link.url), [reply]))
+            else:  # no other twin gets this request, so its ids must not choose the records that are read
+                offers.known.values = values
 
     def _read_links(self, user: int, limit: int) -> int:
         """Return the number of requests."""
@@ -216,8 +219,7 @@ class _Crawl:
         running = {offer: gevent.spawn(guest.send, offer) for offer in batch if not offer.repetitions}
         gevent.joinall(list(running.values()))
         first = [running[offer].get() if offer in running else guest.send(offer) for offer in batch]
-        refused = [reply.record for reply in first if reply and not works(reply.record)]
-        has_recovered = any(map(guest.recover, refused))
+        has_recovered = guest.recover([reply.record for reply in first if reply])
         if guest.is_rate_limited:
             raise _Cut("the application limits the rate of requests for too long")
         for offer, reply in zip(batch, first, strict=True):

@@ -82,9 +82,9 @@ class Guest:
         headers = {"Referer": form.page, "Origin": self.client.origin, "Content-Type": media_type}
         return self.client.send("POST", form.target, form.key, self._order.limit_factor, headers=headers, data=body)
 
-    def recover(self, record: ClientRecord) -> bool:
-        """If a refusal applies to its tasks too, wait or sign in again. Return whether to resend the request."""
-        if not (self.starts and (is_denied(record) or _is_limited(record))):
+    def recover(self, records: Sequence[ClientRecord]) -> bool:
+        """If a refusal applies to its tasks too, wait or sign in again. Return whether to resend the requests."""
+        if not (self.starts and any(is_denied(record) or _is_limited(record) for record in records)):
             return False
         usual = self._read_start()
         if not _is_limited(usual):

@@ -63,7 +63,7 @@ class Offers:
         """The first of each key that can be posted."""
         self.document: Any = None
         self._origin = origin
-        self._known = known
+        self.known = known
         self._document_url = origin
         self._waiting: list[tuple[_Rank, int, Link]] = []
         """A heap, by the rank that a link last had, and then by the order of the offers."""
@@ -108,7 +108,7 @@ class Offers:
                 heapq.heappush(self._waiting, (self._rank(found), len(self.links), found))
 
     def add_operations(self, *, guesses: bool) -> None:
-        for url, route in openapi.reads(self.document or {}, self._document_url, self._known, guesses=guesses):
+        for url, route in openapi.reads(self.document or {}, self._document_url, self.known, guesses=guesses):
             self._declared.add(url)
             self.add([PageLink(url)], route)
 
@@ -146,4 +146,4 @@ class Offers:
             self.document = content
             self._document_url = self._origin + addresses.target_of(url)
         else:
-            self.add(map(PageLink, self._known.learn(url, content)))
+            self.add(map(PageLink, self.known.learn(url, content)))

@@ -21,8 +21,8 @@ DOCUMENTS = (
 )
 _WRAPPERS = ("", "data", "results", "items", "content")
 _PARAMETER = re.compile(r"([\w-]*)/\{([^}]+)\}")
-_LINK = re.compile(r'^(?:/|http)\S*$|(?<=href=")[^"]+')
-"""A whole value, or a link in a fragment of a page."""
+_LINK = re.compile(r'^(?:/|http)\S*$|(?<=\shref=")[^"]+')
+"""A whole value, or a link in a fragment of a page. An attribute such as `:href` holds a script."""
 _MAX_FOLDERS = 5
 _MAX_ITEMS = 20
 _MAX_DEPTH = 8
@@ -46,7 +46,7 @@ class KnownValues:
     """The first values of each member of the latest JSON responses, such as `slug` and `order id`."""
 
     def __init__(self) -> None:
-        self._values: dict[str, list[object]] = {}
+        self.values: dict[str, list[object]] = {}
 
     def learn(self, url: str, content: object) -> Iterator[str]:
         """Keep the values of a response, and yield those that may be links."""
@@ -56,14 +56,14 @@ class KnownValues:
             for key in (words(name), f"{_noun(owner)} {words(name)}"):
                 found.setdefault(key, {})[value] = None
             yield from (absolute(url, address) for address in _LINK.findall(str(value)))
-        self._values |= {key: list(values)[:_CANDIDATES] for key, values in found.items()}
+        self.values |= {key: list(values)[:_CANDIDATES] for key, values in found.items()}
 
     def of(self, name: str, resource: str) -> list[object]:
         """Return the values for a parameter such as `order_id`, or for `id` after `/orders/`."""
         name = re.sub(r"\bpk$", "id", words(name))
         stem, _, last = name.rpartition(" ")
         keys = [f"{_noun(stem or resource)} {last}", *([name] if name != "id" else [])]
-        return [value for key in keys for value in self._values.get(key, ())][:_CANDIDATES]
+        return [value for key in keys for value in self.values.get(key, ())][:_CANDIDATES]
 
 
 def reads(document: Any, url: str, known: KnownValues, *, guesses: bool) -> Iterator[tuple[str, str]]:

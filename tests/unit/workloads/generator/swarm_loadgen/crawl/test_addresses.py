@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarm_loadgen.crawl.addresses import page_address, route_of
+from swarm_loadgen.crawl.addresses import page_address, route_of, with_query
 
 SITE = "http://127.0.0.1:8000"
 
@@ -30,3 +30,7 @@ def test_other_origins_downloads_and_templates_are_not_pages(rest: str) -> None:
 
 def test_a_fragment_is_kept_only_if_it_is_a_route() -> None:
     assert [page_address(f"{SITE}/#{each}", SITE) for each in ("top", "/notes")] == [f"{SITE}/", f"{SITE}/#/notes"]
+
+
+def test_a_search_without_fields_is_its_own_page() -> None:
+    assert with_query(f"{SITE}/users?page=2", []) == f"{SITE}/users"

@@ -61,10 +61,10 @@ class Site(Handler):
 
 
 @contextlib.contextmanager
-def crawled(folder, head=HEAD):
+def crawled(folder, head=HEAD, changes=()):
     with serving() as server:
         server.RequestHandlerClass = Site
-        vars(server).update(changes={}, links=LINKS, signed_out=set(), tokens=itertools.count())
+        vars(server).update(changes=dict(changes), links=LINKS, signed_out=set(), tokens=itertools.count())
         with running(folder, "", server, head=head, only_sweeps=True) as order:
             crawl = functools.partial(order, crawls=True, excluded=["/private/*"])
             first = crawl(is_control=True)
@@ -126,3 +126,10 @@ def test_a_lost_session_is_renewed(tmp_path):
         site.server.signed_out.add("session=account-0")
 
         assert judged(site, {"/notes": (500, "")}) == ["failed: POST /notes returns 500"]
+
+
+def test_a_guess_that_is_not_repeated_chooses_no_record(tmp_path):
+    with crawled(tmp_path, changes={"/api/": (200, {"order": {"id": 7}}), "/api/orders/7": (200, {})}) as site:
+        again = site.crawl(plan=site.control.plan)
+
+        assert [each.offer.url for each in again.generated] == [offer.url for offer in site.control.plan]

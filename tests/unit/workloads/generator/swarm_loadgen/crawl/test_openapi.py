@@ -91,6 +91,6 @@ def test_the_document_is_sought_in_the_folders_of_the_api():
 
 
 def test_links_in_json_are_whole_values_or_part_of_a_fragment():
-    content = {"next": "/rows?page=2", "html": '<a href="/log">More</a>', "text": "/ is a slash"}
+    content = {"next": "/rows?page=2", "html": '<a href="/log" :href="row.url">More</a>', "text": "/ is a slash"}
 
     assert list(KnownValues().learn(f"{SITE}/rows", content)) == [f"{SITE}/rows?page=2", f"{SITE}/log"]
