@@ -91,6 +91,9 @@ class SchemaCheck(Check):
         self.watch.expire_reading()  # the caller compares two results, which must not share a reading
         return self.watch.row_counts()
 
+    def tables_with_turnover(self) -> set[str]:
+        return self.watch.tables_with_turnover() if self.watch else set()
+
 
 def _errors_of_failed_routes(audits: Audits) -> list[str]:
     lines = [failure.exception for failure in audits.replay.failures] if audits.replay else []

@@ -111,6 +111,9 @@ class Count(NamedTuple):
         """The share of the rows that the sample has."""
         return len(self.sample or ()) / max(self.rows or 0, 1)
 
+    def lacks_row_of(self, earlier: Count) -> bool:
+        return self.is_whole and not set(earlier.sample or ()) <= set(self.sample or ())
+
     def with_rows(self, sample: Sequence[Row], newest: Sequence[Row] | None) -> Count:
         """Add the rows that were read. `newest` is None if the sample has all."""
 

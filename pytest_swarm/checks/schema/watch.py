@@ -129,6 +129,15 @@ class DatabaseWatch:
             rows.update({table: count.rows for (_, table), count in counts.items() if count.rows is not None})
         return dict(rows)
 
+    def tables_with_turnover(self) -> set[str]:
+        """Return the tables whose last reading lacks a row of an earlier one."""
+        return {
+            name[1]
+            for service, readings in self._readings.items()
+            for name, now in self._latest(service).items()
+            if any(now.lacks_row_of(reading.counts.get(name, now)) for reading in readings)
+        }
+
     def may_be_housekeeping(self) -> bool:
         """Whether a step has lost data without dropping its table or column, which the old version would not do."""
         return any(not each.is_dropped for each in self._vanished())

@@ -41,8 +41,11 @@ class TablesObserver(SweepObserver):
             self.growth.begin()
         yield
         if is_compared and not self._stack.why_untested(scene.state):
+            rows = self.growth.end(scene.state)
+            # Where rows come and go, as in a cart, two equal counts are chance.
             queues = self._stack.observer(BackgroundWork).brokers.tables.names
-            self._stack.table.extend(row for row in self.growth.end(scene.state) if row.subject.name not in queues)
+            left_out = self._stack.schema.tables_with_turnover().union(queues)
+            self._stack.table.extend(row for row in rows if row.subject.name not in left_out)
 
     def last_rows(self, others: Audits) -> Iterator[Row]:
         schema = others.schema or SchemaAudit()

@@ -273,7 +273,11 @@ class Site:
             names=None,
             migrations=self.has_migration,
         )
-        tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)
+        tables = Fake(
+            row_counts=lambda: {"tickets": self.table(self.live)},
+            tables_with_turnover=set,
+            may_break_old_version=lambda: False,
+        )
         tables.schemas = None
         tables.watch = self.watch
         self.sweeps = check.SweepsCheck(tables, None)
