@@ -25,6 +25,19 @@ _VARIABLES = {
 }
 """What each variable gets before its own value, and the separator."""
 _PROGRAMS = r"for pid; do grep -Eos '/(lib)?(python|ruby|node)[^/]*$|\.cpython-' /proc/$pid/maps; done | sort -u; echo"
+SERVING_PYTHONS = rf"""
+field() {{ sed -n "s/^$2:.*\t//p" "$1/status" 2>/dev/null; }}
+is_python() {{ grep -Eqs '/(lib)?python[^/]*$' "$1/maps"; }}
+for each in /proc/[0-9]*; do
+  [ "$each/root{_TARGET}" -ef . ] && [ "$(field "$each" NSsid)" = 1 ] && is_python "$each" || continue
+  is_python "/proc/$(field "$each" PPid)" || field "$each" NSpid | sed 's/.*/process\tpython\t&\t0/'
+done
+"""
+"""Lists each Python that a copy's command has started as silent, until its own report says otherwise.
+
+A start script may hide the hook from the server, but not from the migration before it.
+A fork needs no report, and a healthcheck has another session.
+"""
 _MAX_REPORT_BYTES = 20_000_000
 
 
@@ -82,7 +95,8 @@ class Traces:
 
     def read(self) -> HookReports:
         """Request the reports of the current round, and return what the hooks have written so far."""
-        script = f'cd "$1" && truncate -s {self.round} round && echo && head -c {_MAX_REPORT_BYTES} report'
+        report = f"({SERVING_PYTHONS}); head -c {_MAX_REPORT_BYTES} report"
+        script = f'cd "$1" && truncate -s {self.round} round && echo && ({report})'
         folders = self.folders.items()
         self._texts = {name: node.read_command(["sh", "-c", script, "sh", path]) for name, (node, path) in folders}
         return HookReports(self._earlier | self._texts)

@@ -15,7 +15,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.changed_code import ChangedSource
 from pytest_swarm.checks.release.steps.changed_code.coverage import FileChange, HookReports
-from pytest_swarm.checks.release.steps.changed_code.traces import hook_files, hook_variables
+from pytest_swarm.checks.release.steps.changed_code.traces import SERVING_PYTHONS, hook_files, hook_variables
 
 pytestmark = pytest.mark.integration
 PYTHONS = [sys.executable, *filter(None, os.environ.get("HOOK_PYTHONS", "").split(":"))]
@@ -142,6 +142,21 @@ def test_a_launcher_that_hides_the_hook_leaves_the_report_incomplete(tmp_path, l
 
     assert program.run(sys.executable, "-c", f"{launcher}; os.execl(*[sys.executable] * 2, 'shop.py')") == "shop\n"
     assert program.is_complete is loads_hook
+
+
+@pytest.mark.parametrize(("session", "pid", "is_complete"), [(1, 7, True), (1, 8, False), (8, 8, True)])
+def test_a_server_without_the_hook_is_not_excused_by_an_earlier_process(tmp_path, session, pid, is_complete):
+    """Only the process 7 has reported. The process 9 is the server's fork."""
+    for outer, parent, inner in [(100, 99, pid), (101, 100, 9)]:
+        process = tmp_path / f"proc/{outer}"
+        (process / "root").mkdir(parents=True)
+        (process / "root/.swarm-rollout").symlink_to(tmp_path)
+        (process / "maps").write_text("r-xp /usr/bin/python3.14\n")
+        (process / "status").write_text(f"PPid:\t{parent}\nNSpid:\t{outer}\t{inner}\nNSsid:\t99\t{session}\n")
+
+    listed = subprocess.check_output(["sh", "-c", SERVING_PYTHONS.replace("/proc/", "proc/")], cwd=tmp_path, text=True)
+
+    assert HookReports({"web": f"{listed}process\tpython\t7\tinf\n"}).is_complete("web", "python", 1) is is_complete
 
 
 def test_the_own_sitecustomize_of_an_image_still_runs(tmp_path):
