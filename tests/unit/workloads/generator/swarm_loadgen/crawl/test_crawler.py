@@ -129,7 +129,5 @@ def test_a_lost_session_is_renewed(tmp_path):
 
 
 def test_a_guess_that_is_not_repeated_chooses_no_record(tmp_path):
-    with crawled(tmp_path, changes={"/api/": (200, {"order": {"id": 7}}), "/api/orders/7": (200, {})}) as site:
-        again = site.crawl(plan=site.control.plan)
-
-        assert [each.offer.url for each in again.generated] == [offer.url for offer in site.control.plan]
+    with crawled(tmp_path, changes={"/api/": (200, {"order": {"id": 7}})}) as site:
+        assert "/api/orders/7" not in site.server.paths
