@@ -136,8 +136,7 @@ class _Crawl:
 
     def _as_offered(self, offers: Offers, batch: list[Offer]) -> list[Offer]:
         """A record may have a random id, so another URL of its route stands in for one that nothing offers."""
-        if offers.document and any(offer.url not in offers.links for offer in batch):
-            offers.add_operations(guesses=False)
+        offers.add_operations(guesses=False)  # before each batch, because the next responses replace the known ids
         for index, offer in enumerate(batch):
             if offer.url in offers.links or offer.is_lead:
                 continue

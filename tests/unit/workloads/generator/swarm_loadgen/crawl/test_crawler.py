@@ -131,3 +131,12 @@ def test_a_lost_session_is_renewed(tmp_path):
 def test_a_guess_that_is_not_repeated_chooses_no_record(tmp_path):
     with crawled(tmp_path, changes={"/api/": (200, {"order": {"id": 7}})}) as site:
         assert "/api/orders/7" not in site.server.paths
+
+
+def test_an_id_is_still_known_after_a_later_response_has_replaced_it(tmp_path):
+    links = [f"/api/{name}/list" for name in "abcd"]
+    changes = {"/browse": (200, {"order": {"id": 41}, "links": links}), links[0]: (200, {"order": {"id": 7}})}
+    with crawled(tmp_path, changes=changes | {"/api/orders": (200, [])}) as site:
+        again = site.crawl(plan=site.control.plan).generated
+
+        assert [each.is_offered for each in again if each.offer.url.endswith("/41")] == [True]
