@@ -26,6 +26,8 @@ from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepO
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 
 _STATE_AFTER = {State.MIGRATION: State.MIGRATED, State.UPDATE: State.NEW, State.ROLLBACK: State.ROLLED_BACK}
+_RUNS = 4
+"""A table must stay still for so many runs of the tasks, because a random branch may have written to it."""
 
 
 class TablesObserver(SweepObserver):
@@ -33,19 +35,30 @@ class TablesObserver(SweepObserver):
         super().__init__(stack)
         self.growth = TableGrowth(stack.schema.row_counts)
         self._stranded: set[Subject] = set()
+        self._rows: list[Row] = []
 
     @contextlib.contextmanager
     def during(self, scene: Scene) -> Iterator[None]:
         is_compared = scene.state in (State.OLD, State.NEW)
         if is_compared:
+            self._rows = []
             self.growth.begin()
         yield
         if is_compared and not self._stack.why_untested(scene.state):
-            rows = self.growth.end(scene.state)
+            self._stack.table.extend(self._observe(scene.state))
+
+    def needs_more(self, state: State, since: float, runs: int) -> bool:
+        return state is State.NEW and runs < _RUNS and any(row.failures for row in self._observe(state))
+
+    def _observe(self, state: State) -> list[Row]:
+        """Once all tables have grown, they need no further reading."""
+        if not self._rows or any(row.failures for row in self._rows):
+            rows = self.growth.end(state)
             # Where rows come and go, as in a cart, two equal counts are chance.
             queues = self._stack.observer(BackgroundWork).brokers.tables.names
             left_out = self._stack.schema.tables_with_turnover().union(queues)
-            self._stack.table.extend(row for row in rows if row.subject.name not in left_out)
+            self._rows = [row for row in rows if row.subject.name not in left_out]
+        return self._rows
 
     def last_rows(self, others: Audits) -> Iterator[Row]:
         schema = others.schema or SchemaAudit()

@@ -1,3 +1,5 @@
+import pytest
+
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.tables.growth import TableGrowth
 from pytest_swarm.checks.schema.row_counts import Count
@@ -25,3 +27,10 @@ def test_a_table_of_one_size_can_have_turnover():
         )
 
     assert watch.tables_with_turnover() == {"carts"}
+
+
+@pytest.mark.parametrize(("later", "rollout"), [([5, 5, 6], "safe"), ([], "suspect")])
+def test_the_tasks_run_again_before_a_table_is_named(stack, later, rollout):
+    counts = iter([1, 2, *later])
+
+    assert stack(table=lambda _: next(counts, 9)).release().rollout == rollout
