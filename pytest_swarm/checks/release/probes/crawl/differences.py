@@ -22,7 +22,8 @@ from swarm_loadgen.user_file.accepted import route_of
 _WORD = re.compile(r"""[^\s<>"',;{}()\[\]]+""")
 _MAX_COMPARED_WORDS = 4000
 """Comparing is quadratic at worst, so a longer run of changed lines counts as one change."""
-_AS_JSON = (("content-type", "application/json"),)
+_OF_A_TWIN = re.compile(r"\b(?:(?:\d+\.){3}\d+|(?:an?|\d+)\s(?:second|minute)s? ago|(?:just )?now)\b")
+"""Addresses and ages. They have so few values that two old twins often agree on them by chance."""
 _CHANGES_SHOWN = 3
 _LENGTH = 60
 
@@ -63,18 +64,22 @@ def _differences(old: Generated, new: Generated, again: Generated, mask: Mask) -
     if old.body == new.body:
         return []
     bodies = [each.body for each in (old, new, again)]
-    responses = [Response(200, headers=_AS_JSON, body=body.encode()) for body in bodies]
-    if all(isinstance(response.document, dict | list) for response in responses):
-        before, now, later = (values_of(response, Ownership()) for response in responses)
+    documents = [_as_json(body).document for body in bodies]
+    if all(isinstance(document, dict | list) for document in documents):
+        # The order of members may differ between processes.
+        bodies = [json.dumps(document, ensure_ascii=False, sort_keys=True) for document in documents]
+        before, now, later = (values_of(_as_json(_OF_A_TWIN.sub("*", body)), Ownership()) for body in bodies)
         if difference := compare(now, before.shared_with(later), (), mask)[0]:
             return [difference]
-        # The order of members may differ between processes.
-        bodies = [json.dumps(response.document, ensure_ascii=False, sort_keys=True) for response in responses]
     if not any(_lasting_changes(*bodies)):
         return []
     # Masking takes longer than comparing, and must see each secret whole.
     masked = (without_tokens(mask.redact(body)) for body in bodies)
     return list(map(_describe, _lasting_changes(*masked)))
+
+
+def _as_json(body: str) -> Response:
+    return Response(200, headers=(("content-type", "application/json"),), body=body.encode(errors="replace"))
 
 
 def _lasting_changes(old: str, new: str, again: str) -> Iterator[_Change]:
@@ -90,7 +95,8 @@ def _lasting_changes(old: str, new: str, again: str) -> Iterator[_Change]:
 
 def _changes(old: str, new: str) -> Iterator[_Change]:
     """Compare the lines first, which is quick, and then the words of those that differ."""
-    before, after = ([tuple(_WORD.findall(line)) for line in text.splitlines()] for text in (old, new))
+    texts = (_OF_A_TWIN.sub("*", text) for text in (old, new))
+    before, after = ([tuple(_WORD.findall(line)) for line in text.splitlines()] for text in texts)
     offsets = [0, *itertools.accumulate(map(len, before))]
     for kind, first, last, start, stop in difflib.SequenceMatcher(None, before, after).get_opcodes():
         if kind != "equal":
