@@ -8,7 +8,8 @@ import functools
 import math
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import TypeVar
 
 from msgspec import structs
 
@@ -33,6 +34,7 @@ from pytest_swarm.stack.database.snapshot import Snapshot
 
 _FRESH_SECONDS = 0.5
 """How long a reading may stand in for a new one."""
+_Value = TypeVar("_Value")
 
 
 class DatabaseWatch:
@@ -49,6 +51,7 @@ class DatabaseWatch:
         self._reusable_until = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
+        self._too_large: dict[str, str] = {}
         self.housekeeping: list[VanishedRows] = []
         """The losses that a control has excused."""
 
@@ -61,7 +64,7 @@ class DatabaseWatch:
         gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + QUICK_SECONDS)
         earlier = {name: readings[-1].counts for name, readings in self._readings.items() if readings}
         jobs = {name: functools.partial(watch.count_before, earlier.get(name)) for name, watch in watches.items()}
-        counted, uncounted = self._schemas.read_each(jobs)
+        counted, uncounted = self._read_each(jobs)
         for name, readings in counted.items():
             for counts in readings:
                 self._add_reading(name, counts)
@@ -113,7 +116,7 @@ class DatabaseWatch:
         if step is not None:
             self._unread_steps |= dict.fromkeys(self._schemas.before, step)
         probes, _ = self._probes(self._schemas.before)
-        counted, _ = self._schemas.read_each({name: probe.counts for name, probe in probes.items()})
+        counted, _ = self._read_each({name: probe.counts for name, probe in probes.items()})
         for name, counts in counted.items():
             self._add_reading(name, counts)
 
@@ -200,6 +203,12 @@ class DatabaseWatch:
             return all(change.service != service for change in changes)
         return schema == self._schemas.before[service]
 
+    def _read_each(self, jobs: Mapping[str, Callable[[], _Value]]) -> tuple[dict[str, _Value], dict[str, str]]:
+        """A read that has reached a limit may still run in its server, so further ones would overload it."""
+        found, problems = self._schemas.read_each({name: jobs[name] for name in jobs if name not in self._too_large})
+        self._too_large |= {name: why for name, why in problems.items() if name in self._schemas.reached_limits}
+        return found, problems | {name: why for name, why in self._too_large.items() if name in jobs}
+
     def _latest(self, service: str) -> Counts:
         return readings[-1].counts if (readings := self._readings.get(service)) else {}
 
@@ -227,7 +236,7 @@ class DatabaseWatch:
     def _count_after(self, services: Collection[str], step: State) -> None:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
-        found, uncounted = self._schemas.read_each(jobs)
+        found, uncounted = self._read_each(jobs)
         self._unread_steps |= dict.fromkeys(services, step)
         for name, counts in found.items():
             self._add_reading(name, counts)

@@ -1,6 +1,7 @@
 """A database that one of the test's own limits leaves out makes the run unproven."""
 
 import threading
+from unittest import mock
 
 import msgspec
 import pytest
@@ -33,3 +34,18 @@ def test_only_a_read_that_our_limit_has_ended_is_a_doubt(monkeypatch, error, rea
 
     assert [doubt.params["reason"] for doubt in audit.doubts()] == [f"the data of db: {each}" for each in reasons]
     assert msgspec.json.encode(audit)
+
+
+def test_rows_that_took_too_long_are_not_read_again(monkeypatch):
+    ended = threading.Event()
+    slow, quick = mock.Mock(side_effect=lambda: ended.wait(30)), mock.Mock(return_value={})
+    monkeypatch.setattr(schemas, "_READ_SECONDS", 0.5)
+    watch = DatabaseWatch(schemas.Schemas(list, ()))
+    watch._probes = lambda _: ({"large": mock.Mock(counts=slow), "small": mock.Mock(counts=quick)}, {})
+
+    for _ in range(3):
+        watch.expire_reading()
+        watch.read_rows()
+    ended.set()
+
+    assert (slow.call_count, quick.call_count) == (1, 3)
