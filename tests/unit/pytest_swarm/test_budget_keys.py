@@ -34,7 +34,7 @@ from pytest_swarm.checks.release.observers.effects.observer import EffectsObserv
 from pytest_swarm.checks.schema import migration_watch, probes
 from pytest_swarm.checks.schema.locks import BlockedQuery
 from pytest_swarm.checks.schema.row_counts import Count
-from pytest_swarm.checks.shutdown import after_loads
+from pytest_swarm.checks.shutdown import after_loads, earlier
 from pytest_swarm.checks.statements import sql_check
 from pytest_swarm.checks.statements.judge import SqlBaseline
 from pytest_swarm.checks.statements.recording import SqlRecording
@@ -167,7 +167,8 @@ def stop_that_abandons_requests(load):
     load.patch.setattr(after_loads, "clients_of", lambda *_: None)
     load.patch.setattr(after_loads, "socket_tables", lambda *_: "")
     load.patch.setattr(after_loads, "ShutdownTrial", lambda *_: Fake(run=lambda: audit))
-    item = Fake(config=None)
+    load.patch.setattr(earlier, "_image_id", lambda *_: "sha256:1")
+    item = Fake(config=Fake(stash=pytest.Stash()))
     check = shutdown.ShutdownAfterTest(
         item, load.cluster, (), lambda: [load.run], lambda: load.budget, is_turned_off=False
     )
