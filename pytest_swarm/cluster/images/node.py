@@ -154,7 +154,8 @@ def node_run_options(host: docker.DockerClient) -> dict[str, object]:
         # A cluster may be kept for weeks.
         "log_config": LogConfig(type=LogConfig.types.JSON, config={"max-size": "20m", "max-file": "2"}),
         # The cluster network is isolated, so DNS queries for external names get no response: fail fast.
-        "dns_opt": ["timeout:1", "attempts:1"],
+        # The tasks inherit this. Without a retry, a busy core or the pause of a worker would fail their lookups.
+        "dns_opt": ["timeout:1", "attempts:3"],
         # overlayfs cannot be stacked on overlayfs, so the engine's storage needs volumes.
         "mounts": [
             Mount(target=target, source=None, type="volume", labels={LABEL: "node-storage"})
