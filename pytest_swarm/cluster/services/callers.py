@@ -11,6 +11,7 @@ import dataclasses
 import functools
 import ipaddress
 from collections.abc import Iterable, Iterator, Set
+from typing import cast
 
 from pytest_swarm.analysis.connection_tracking import origins_in, parse_track
 from pytest_swarm.analysis.tool_services import is_dashboard
@@ -62,6 +63,7 @@ class _TaskConnections:
     """The clients whose connections are open."""
     beyond_swarm: Set[int] = frozenset()
     """The server's port of each connection that has left the swarm's networks, or has come from outside."""
+    has_exited: bool = False
 
 
 class RecentConnections:
@@ -133,15 +135,21 @@ class RecentConnections:
         ports = {*connections.ports, *service.published_ports}
         clients = {client for client, port in connections.inbound if port in ports}.union(connections.connected)
         monitors = {address for other in filter(_is_monitor, self._running) for address in task_addresses(other)}
-        return bool(clients - monitors - task_addresses(task))
+        return connections.has_exited or bool(clients - monitors - task_addresses(task))
 
     def _read(self, task: ApiObject) -> _TaskConnections:
         if task["ID"] not in self._by_task:
             tables = connection_tables(self._swarm, task)
-            if not tables:
+            if not (tables or _has_exited(self._swarm, task)):
                 raise RuntimeError(f"the connections of task {task['ID']} cannot be read")
             self._by_task[task["ID"]] = _parse(tables, task_addresses(task))
         return self._by_task[task["ID"]]
+
+
+def _has_exited(swarm: Swarm, task: ApiObject) -> bool:
+    """The managers learn of an exit only later."""
+    node = cast(Node, swarm.node_of(task))
+    return not (node.is_down or node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"}))
 
 
 def _parse(tables: str, own_addresses: Set[str]) -> _TaskConnections:
@@ -156,7 +164,9 @@ def _parse(tables: str, own_addresses: Set[str]) -> _TaskConnections:
         elif track.client != track.asked and not ipaddress.ip_address(track.client).is_loopback:
             inbound.add((track.client, track.asked_port))
             beyond |= {track.asked_port} if "[ASSURED]" in line and track.asked not in own_addresses else set()
-    return _TaskConnections(listening_ports(tables), inbound, outbound, set(client_addresses(tables)), beyond)
+    return _TaskConnections(
+        listening_ports(tables), inbound, outbound, set(client_addresses(tables)), beyond, not tables
+    )
 
 
 def _is_monitor(task: ApiObject) -> bool:

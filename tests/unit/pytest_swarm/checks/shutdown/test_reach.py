@@ -15,6 +15,7 @@ ADDRESSES = {"nginx": "10.0.0.2", "app": "10.0.0.3", "api": "10.0.0.4", "prometh
 NGINX, APP, API, PROMETHEUS = ADDRESSES.values()
 VIRTUAL_IP = "10.0.0.9"
 LISTENER = "0: 00000000:0050 00000000:0000 0A\n"
+EXITED = "exited"
 PASS = "location / { proxy_pass http://app; }"
 
 
@@ -55,14 +56,17 @@ def service(name: str) -> SimpleNamespace:
         pytest.param({"nginx": PROXIED}, True, "WITHOUT_KEEP_ALIVE", id="behind nginx"),
         pytest.param({"nginx": PROXIED, "api": closed(API, APP)}, True, "ANY", id="behind both"),
         pytest.param({"nginx": PROXIED, "api": None}, True, "ANY", id="unreadable caller"),
+        pytest.param({"nginx": PROXIED, "api": EXITED}, True, "WITHOUT_KEEP_ALIVE", id="another task has exited"),
+        pytest.param({"app": EXITED}, True, "ANY", id="its own task has exited"),
     ],
 )
 def test_the_connections_show_the_clients(monkeypatch, tables: dict, gets_requests: bool, clients: str) -> None:
     def read(swarm: object, task: dict) -> str:
         table = {"nginx": LOAD, **tables}.get(task["ID"], "")
-        return "" if table is None else LISTENER + table
+        return "" if table in (None, EXITED) else LISTENER + table
 
     monkeypatch.setattr(callers, "connection_tables", read)
+    monkeypatch.setattr(callers, "_has_exited", lambda _, task: tables[task["ID"]] == EXITED)
     monkeypatch.setattr(reach, "read_proxy", lambda _, task: ProxyProcess(task["ID"], config=PASS))
     tasks = [task for name in ADDRESSES for task in service(name).tasks()]
     swarm = SimpleNamespace(network="network", api=SimpleNamespace(tasks=lambda: tasks))
