@@ -44,7 +44,8 @@ FAKE_CHECK = """
     @pytest.fixture(scope="session", autouse=True)
     def fake_check(fake_changes):
         monkeypatch = fake_changes
-        monkeypatch.setattr(shutdown, "_versions", lambda service, result: (None, {}))
+        monkeypatch.setattr(shutdown, "_versions", lambda service, result: (None, service.inspect()["Spec"]))
+        monkeypatch.setattr("pytest_swarm.checks.shutdown.earlier._image_id", lambda _, subject: subject.service)
         monkeypatch.setattr(shutdown, "listens", lambda *_: True)
         monkeypatch.setattr(shutdown, "clients_of", lambda *_: shutdown.ClientKind.ANY)
         check = lambda swarm, subject, traffic: SimpleNamespace(run=subject.service.audit)
