@@ -95,7 +95,8 @@ class Recorder:
     def _note_lead(self, record: ClientRecord, response: Any) -> None:
         greenlet = gevent.getcurrent()
         is_json = is_good_read(record) and record.shape and "json" in record.shape.media_type
-        if is_json and greenlet in self._runner.user_greenlets and hasattr(response, "request"):
+        # A killed greenlet may still finish its request, but gevent has dropped its arguments.
+        if is_json and greenlet in self._runner.user_greenlets and greenlet.args and hasattr(response, "request"):
             self.leads.learn(type(greenlet.args[0]).__name__, url_of(response.request), response.content or b"")
 
     def on_stopping(self, **_: Any) -> None:

@@ -48,8 +48,8 @@ class Users:
     def is_starting(self, greenlet: Any) -> bool:
         if greenlet in self._running or greenlet not in self._runner.user_greenlets:
             return False
-        # A class with a `run` of its own has neither `on_start` nor tasks.
-        return type(greenlet.args[0]).run is User.run
+        # A class with a `run` of its own has neither `on_start` nor tasks. A killed greenlet has no arguments.
+        return bool(greenlet.args) and type(greenlet.args[0]).run is User.run
 
     def note_failure(self, request_id: str) -> str | None:
         """Return the id of the first request that has failed in the current user's task, unless it is this one."""
@@ -71,7 +71,7 @@ class Users:
         self._runner.user_greenlets.kill(block=False)
 
     def _alive(self) -> list[Any]:
-        return [greenlet for greenlet in self._runner.user_greenlets if not greenlet.dead]
+        return [greenlet for greenlet in self._runner.user_greenlets if greenlet.args and not greenlet.dead]
 
     def _on_spawned(self, **_: Any) -> None:
         self._is_spawning = False
