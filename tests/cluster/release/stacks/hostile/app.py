@@ -191,5 +191,5 @@ if sys.argv[1:] == ["migrate"]:
     sys.exit()
 sql("DELETE FROM visits WHERE expires < ?", time.time())
 with Server(("", 8080), Site) as server:
-    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
+    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown, daemon=True).start())
     server.serve_forever(poll_interval=0.2)

@@ -107,9 +107,14 @@ class Server(HTTPServer if WAY == "one-worker" else ThreadingHTTPServer):
         pass
 
 
+def start(thread):
+    """A signal may interrupt the server while it holds a lock that the start of any thread but a daemon needs."""
+    threading.Thread(target=thread.start, daemon=True).start()
+
+
 def stop_gracefully():
     stopping.set()
-    threading.Thread(target=server.shutdown).start()
+    start(threading.Thread(target=server.shutdown))
 
 
 def after_pause(action):
@@ -124,7 +129,7 @@ def after_pause(action):
             time.sleep(0.05)
         action()
 
-    threading.Timer(PAUSE, wait_and_act).start()
+    start(threading.Timer(PAUSE, wait_and_act))
 
 
 def stop(*arguments):
@@ -134,15 +139,15 @@ def stop(*arguments):
     if WAY == "at-once":
         os._exit(143)
     if WAY == "keeps-busy":
-        threading.Timer(FORCED_EXIT, os._exit, [1]).start()
+        start(threading.Timer(FORCED_EXIT, os._exit, [1]))
     if WAY == "own-timeout":
-        threading.Timer(OWN_TIMEOUT, os._exit, [0]).start()
+        start(threading.Timer(OWN_TIMEOUT, os._exit, [0]))
     if WAY in ("pauses", "fails-health"):
         after_pause(lambda: os._exit(0))
     if WAY not in ("ignores", "pauses"):
         stopping.set()
     if WAY not in ("ignores", "pauses", "fails-health"):
-        threading.Thread(target=server.shutdown).start()
+        start(threading.Thread(target=server.shutdown))
 
 
 # On a node, the probe is root. Here it is only a sibling, which Yama would not let copy a socket.
