@@ -8,7 +8,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
-from pytest_swarm.analysis.budget import ANY, HIDDEN_KEY, Budget
+from pytest_swarm.analysis.budget import ANY, Budget
+from pytest_swarm.analysis.metrics import HIDDEN_KEY
 from pytest_swarm.runtime.values import BadArgument, read_seconds
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ CHANGES := $(addprefix tests/cluster/orchestrator/test_, $(addsuffix .py, planne
   $(addprefix tests/cluster/, test_scale_and_drain.py proxies/test_updates.py proxies/test_advice.py)
 # Mutating all that `make mutation` finds takes hours, so `make weekly` runs only these.
 WEEKLY_MUTATED := $(addprefix pytest_swarm/, $(addsuffix .py, verdict/judge verdict/claims plugin/ending cluster/dns/ledger \
-  $(addprefix analysis/, ledger budget guards) checks/release/judging/experiment_decisions \
+  $(addprefix analysis/, ledger budget metrics guards) checks/release/judging/experiment_decisions \
   $(addprefix checks/schema/, row_history lost_values row_matches value_search) \
   $(addprefix checks/faults/, check expected_losses redundancy application discrepancies lasting_failures recovery) \
   $(addprefix checks/shutdown/, check confirmation observation))) \

@@ -14,12 +14,12 @@ from pytest_swarm.analysis.budget import (
     BadBudget,
     format_figure,
     format_measured,
-    is_figure,
     normalized_key,
     read_limit,
     require_in_baselines,
     unit_of,
 )
+from pytest_swarm.analysis.metrics import is_figure
 from pytest_swarm.analysis.scenario_names import name_of_format_1, run_title
 
 Figures = Mapping[str, float | None]

@@ -10,7 +10,8 @@ import itertools
 import math
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.budget import FAILOVER_KEY, Budget
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.metrics import FAILOVER_KEY
 
 _INJECTION_SECONDS = 1.0
 """A fault counts from when its injection began, and the leader may respond for this long after that."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from pytest_swarm.analysis.budget import ANY, UNEXPECTED_KEY, UNRECOVERED_KEY, VIOLATIONS_KEY, Budget, downtime_key
+from pytest_swarm.analysis.budget import ANY, Budget
+from pytest_swarm.analysis.metrics import UNEXPECTED_KEY, UNRECOVERED_KEY, VIOLATIONS_KEY, downtime_key
 from pytest_swarm.bench.images import OwnImages
 from pytest_swarm.bench.scenarios import Scenario, obstacle
 from pytest_swarm.options import Options

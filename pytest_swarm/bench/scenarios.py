@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Literal
 
-from pytest_swarm.analysis.budget import AUDIT_KEYS, MIN_REPLICAS_KEY, UNEXPECTED_KEY, UNRECOVERED_KEY, VIOLATIONS_KEY
+from pytest_swarm.analysis.metrics import AUDIT_KEYS, MIN_REPLICAS_KEY, UNEXPECTED_KEY, UNRECOVERED_KEY, VIOLATIONS_KEY
 from pytest_swarm.bench.images import OwnImages
 from pytest_swarm.bench.random_plans import describe_plan
 from pytest_swarm.cluster.services.service_options import Order

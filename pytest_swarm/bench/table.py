@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.policy import PolicyAudit
-from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY
 from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.analysis.metrics import MIN_REPLICAS_KEY
 from pytest_swarm.measure.failure_causes import failure_causes
 from pytest_swarm.measure.result import Result
 from pytest_swarm.options import ENGINE_TITLES

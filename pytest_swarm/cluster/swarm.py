@@ -32,6 +32,7 @@ from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.host.engine_client import running_container
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import BadArgument, Duration, invalid, short_repr, wrong_type
@@ -76,13 +77,9 @@ def node_named(nodes: Sequence[N], name: str | SwarmNode) -> N:
 
 
 def _kill_container(node: SwarmNode, task: Mapping[str, Any]) -> None:
-    """The status of a starting task may lack its container, which has the task's ID in a label."""
-    container = lookup(task, "Status.ContainerStatus.ContainerID")
+    container = lookup(task, "Status.ContainerStatus.ContainerID") or running_container(node.client.api, task)
     if not container:
-        found = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})
-        if not found:
-            raise BadArgument(f"task {task['ID']} is not running: its container has not started")
-        container = found[0]["Id"]
+        raise BadArgument(f"task {task['ID']} is not running: its container has not started")
     node.client.api.kill(container)
 
 

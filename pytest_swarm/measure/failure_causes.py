@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Hashable
 
-from pytest_swarm.analysis.budget import VIOLATIONS_KEY
+from pytest_swarm.analysis.metrics import VIOLATIONS_KEY
 from pytest_swarm.measure.result import Result
 from pytest_swarm.verdict.problems import failing_problems
 

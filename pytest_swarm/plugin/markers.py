@@ -10,15 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.analysis.budget import (
-    ANY,
-    HIDDEN_KEY,
-    ORCHESTRATION_KEYS,
-    UNEXPECTED_KEY,
-    VIOLATIONS_KEY,
-    BadBudget,
-    Budget,
-)
+from pytest_swarm.analysis.budget import ANY, BadBudget, Budget
+from pytest_swarm.analysis.metrics import HIDDEN_KEY, ORCHESTRATION_KEYS, UNEXPECTED_KEY, VIOLATIONS_KEY
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.messages import nearest_name
 

@@ -11,7 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.faults import RecoveryAudit
-from pytest_swarm.analysis.budget import ANY, UNRECOVERED_KEY, VIOLATIONS_KEY, Budget, Verdict, breach_report
+from pytest_swarm.analysis.budget import ANY, Budget, Verdict, breach_report
+from pytest_swarm.analysis.metrics import UNRECOVERED_KEY, VIOLATIONS_KEY
 from pytest_swarm.checks.faults.application import ApplicationCheck, check_errors
 from pytest_swarm.checks.faults.check import add_recovery
 from pytest_swarm.checks.faults.recovery import check_recovery, first_disturbance

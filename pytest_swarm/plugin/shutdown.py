@@ -13,7 +13,8 @@ import pytest
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
+from pytest_swarm.analysis.budget import Budget, Verdict, breach_report
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 from pytest_swarm.analysis.sample import is_sample
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from pytest_swarm.checks.shutdown.check import add_audit, has_confirmed_fault, is_judged

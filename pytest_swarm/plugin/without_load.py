@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.analysis.budget import ANY, REFUSED_KEY, Budget, breach_report
+from pytest_swarm.analysis.budget import ANY, Budget, breach_report
+from pytest_swarm.analysis.metrics import REFUSED_KEY
 from pytest_swarm.cluster.orchestration_log import audit_of
 
 if TYPE_CHECKING:

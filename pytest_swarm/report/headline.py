@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from pytest_swarm.analysis.budget import OF_LOSSES
+from pytest_swarm.analysis.metrics import OF_LOSSES
 from pytest_swarm.report.model import FailedTest, RunSummary, ShutdownSummary, Summary
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word

@@ -12,8 +12,8 @@ from xml.etree import ElementTree
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.baseline import Figures
-from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.metrics import figures_of, is_figure
 from pytest_swarm.runtime.host.writable import add_path_to_disk_full
 from pytest_swarm.verdict.problems import metrics_of
 from swarm_loadgen.masking import printable

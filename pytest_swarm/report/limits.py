@@ -6,7 +6,8 @@ import dataclasses
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.baseline import Row
-from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY, Verdict, format_figure, format_measured, unit_of
+from pytest_swarm.analysis.budget import Verdict, format_figure, format_measured, unit_of
+from pytest_swarm.analysis.metrics import MIN_REPLICAS_KEY
 from pytest_swarm.report.model import LimitSummary
 
 

@@ -16,8 +16,8 @@ from pathlib import Path
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.analysis.baseline import Comparison, Row
-from pytest_swarm.analysis.budget import VIOLATIONS_KEY
 from pytest_swarm.analysis.loss_groups import when_lost
+from pytest_swarm.analysis.metrics import VIOLATIONS_KEY
 from pytest_swarm.analysis.scenario_names import name_with_file, run_title
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER

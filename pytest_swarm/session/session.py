@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress

@@ -13,6 +13,7 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import listens
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime.host.engine_client import running_container
 from pytest_swarm.stack.start_failures import shows_hidden_crash
 
 _POLL_SECONDS = 4.0
@@ -57,5 +58,5 @@ class HiddenCrashWatch:
     def _kill(self, task: ApiObject) -> None:
         self._swarm.progress.note(f"the server of {self._service.name} crashed as it started, so its task is replaced")
         api = self._swarm.node_of(task).client.api
-        for container in api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"}):
-            api.kill(container["Id"])
+        if container := running_container(api, task):
+            api.kill(container)

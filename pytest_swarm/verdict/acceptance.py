@@ -7,20 +7,18 @@ import re
 import shlex
 from collections.abc import Mapping, Sequence
 
-from pytest_swarm.analysis.budget import (
-    ANY,
+from pytest_swarm.analysis.budget import ANY, Budget, Verdict
+from pytest_swarm.analysis.causes.exceptions import exception_kind
+from pytest_swarm.analysis.metrics import (
     ERRORS_KEY,
     OF_LOSSES,
     REFUSED_KEY,
     ROLLBACK_KEY,
     ROUTES_KEY,
     TESTS_KEY,
-    Budget,
-    Verdict,
     loss_key,
     subject_key,
 )
-from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Draft, Rank
 from pytest_swarm.verdict.outcome import Measured

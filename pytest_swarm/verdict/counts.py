@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Container, Hashable, Iterable, Mapping
 from typing import NamedTuple
 
-from pytest_swarm.analysis.budget import AUDIT_KEYS, subject_key
+from pytest_swarm.analysis.metrics import AUDIT_KEYS, subject_key
 
 
 class BudgetCount(NamedTuple):

@@ -7,13 +7,14 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.observations import Aspect
-from pytest_swarm.analysis.budget import HIDDEN_KEY, format_figure
+from pytest_swarm.analysis.budget import format_figure
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, counted_losses
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.cpu_pressure import describe_shortage
 from pytest_swarm.analysis.findings import Code
+from pytest_swarm.analysis.metrics import HIDDEN_KEY
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.differences import DifferenceCode

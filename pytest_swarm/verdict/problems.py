@@ -9,7 +9,14 @@ from collections.abc import Iterator, Sequence
 from msgspec import UNSET
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
-from pytest_swarm.analysis.budget import (
+from pytest_swarm.analysis.budget import unit_of
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.exceptions import error_ending
+from pytest_swarm.analysis.causes.fixes import render
+from pytest_swarm.analysis.causes.proof import Proof, Source
+from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.metrics import (
     DNS_KEYS,
     HIDDEN_KEY,
     LOCK_KEY,
@@ -17,14 +24,7 @@ from pytest_swarm.analysis.budget import (
     UNEXPECTED_KEY,
     is_latency_key,
     loss_key,
-    unit_of,
 )
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
-from pytest_swarm.analysis.causes.exceptions import error_ending
-from pytest_swarm.analysis.causes.fixes import render
-from pytest_swarm.analysis.causes.proof import Proof, Source
-from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
-from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 from pytest_swarm.verdict.acceptance import accepting_line, judging_keys, line_for
 from pytest_swarm.verdict.cause_claims import known_errors

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.release.release import MigrationRun
 from pytest_swarm.analysis.audits.release.services import VERBS, Restart, ServiceFailure, ServicesAudit, ServicesFinding
-from pytest_swarm.analysis.budget import SERVICES_KEY
 from pytest_swarm.analysis.causes.known_errors import rejects_rows
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.log_errors import relevant_line
+from pytest_swarm.analysis.metrics import SERVICES_KEY
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.runtime.messages import Dialect

@@ -12,8 +12,9 @@ import operator
 from collections import Counter
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.budget import Budget, Verdict, loss_key
+from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.metrics import loss_key
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.responses.changes import ResponseComparison, without_broken_links
 from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules

@@ -28,8 +28,8 @@ from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
-from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 
 
 class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):

@@ -8,7 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import downtime_key
+from pytest_swarm.analysis.metrics import downtime_key
 
 
 class ServiceDowntime(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -9,7 +9,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import UNEXPECTED_KEY, UNRECOVERED_KEY
+from pytest_swarm.analysis.metrics import UNEXPECTED_KEY, UNRECOVERED_KEY
 
 
 class LossReason(enum.StrEnum):

@@ -8,7 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import FAILOVER_KEY, STALE_KEY
+from pytest_swarm.analysis.metrics import FAILOVER_KEY, STALE_KEY
 
 
 class DnsCounts(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -9,7 +9,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY, VIOLATIONS_KEY
+from pytest_swarm.analysis.metrics import MIN_REPLICAS_KEY, VIOLATIONS_KEY
 
 
 class PolicyRule(enum.StrEnum):

@@ -9,8 +9,8 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 
 
 class RehearsalOutcome(enum.StrEnum):

@@ -12,8 +12,8 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 from pytest_swarm.analysis.task_lifetimes import KILLED_EXIT_CODE
 from pytest_swarm.runtime.messages import KEYWORDS, Detail, Dialect
 

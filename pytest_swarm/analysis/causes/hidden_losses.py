@@ -5,13 +5,14 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.budget import HIDDEN_KEY, Budget
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice, Fix
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck
 from pytest_swarm.analysis.causes.stops import Stop
+from pytest_swarm.analysis.metrics import HIDDEN_KEY
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.analysis.sample import is_sample

@@ -16,6 +16,7 @@ from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.host.engine_client import running_container
 
 _POLL_SECONDS = 1.0
 _MAX_POLLS = 600
@@ -54,8 +55,8 @@ class CheckedStarts:
     def _record(self, task: ApiObject, listened: float) -> None:
         api = self._swarm.node_of(task).client.api
         # Only the container has the service's healthcheck settings merged with the image's.
-        for container in api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"}):
-            check = api.inspect_container(container["Id"])["Config"].get("Healthcheck") or {}
+        if container := running_container(api, task):
+            check = api.inspect_container(container)["Config"].get("Healthcheck") or {}
             if check.get("Test", ["NONE"]) != ["NONE"]:
                 seconds = [check.get(key, 0) / NANOSECONDS or default for key, default in _DEFAULT_SECONDS.items()]
                 self.starts[task["ID"]] = CheckedStart(listened, *seconds)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime, longest_by_service
-from pytest_swarm.analysis.budget import ANY, is_broken_by_downtime
+from pytest_swarm.analysis.budget import ANY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.traits import Trait
+from pytest_swarm.analysis.metrics import is_broken_by_downtime
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.runtime.messages import Dialect, counted

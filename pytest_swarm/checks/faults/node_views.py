@@ -18,10 +18,9 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.node_program import NodeProgram
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.task_ports import socket_tables
-from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
+from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL, TASK_ID_LABEL
 from pytest_swarm.runtime.nested import lookup
 
-_TASK_LABEL = "com.docker.swarm.task.id"
 _LOOKUP = ("pytest_swarm.cluster.dns.probe", "pytest_swarm.cluster.dns.lookup")
 _LOOKUP_SECONDS = 10.0
 _CONNECT_SECONDS = 1.0
@@ -33,7 +32,7 @@ _THREADS = 8
 def task_containers(containers: Sequence[Mapping[str, Any]], service_id: str) -> set[str]:
     """Return the task IDs of the service's containers."""
     labels = (container["Labels"] for container in containers)
-    return {own[_TASK_LABEL] for own in labels if own.get(SERVICE_LABEL) == service_id}
+    return {own[TASK_ID_LABEL] for own in labels if own.get(SERVICE_LABEL) == service_id}
 
 
 def resolve(

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.faults import ApplicationRecovery, Cure, LossReason, NodeOutage, RecoveryAudit
-from pytest_swarm.analysis.budget import UNRECOVERED_KEY, VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.traits import Trait
+from pytest_swarm.analysis.metrics import UNRECOVERED_KEY, VIOLATIONS_KEY
 from pytest_swarm.checks.faults.lasting_failures import TAIL_SECONDS
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm, ProblemKind, Rank

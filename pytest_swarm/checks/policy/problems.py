@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.policy import PolicyAudit, PolicyRule, PolicyViolation, ServicePolicy
-from pytest_swarm.analysis.budget import ANY, VIOLATIONS_KEY
+from pytest_swarm.analysis.budget import ANY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.metrics import VIOLATIONS_KEY
 from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.release import MigrationRun, ReleaseAudit, ReleaseCode
-from pytest_swarm.analysis.budget import REFUSED_KEY, VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.metrics import REFUSED_KEY, VIOLATIONS_KEY
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.options import ENGINE_TITLES

@@ -7,13 +7,14 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.schema import BlockedRoute, SchemaAudit, StrandedRows, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import ANY, LOCK_KEY, LOCK_SECONDS, ROWS_KEY
+from pytest_swarm.analysis.budget import ANY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shows_wrong_schema
+from pytest_swarm.analysis.metrics import LOCK_KEY, LOCK_SECONDS, ROWS_KEY
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.model import Step

@@ -11,7 +11,7 @@ from concurrent import futures
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable
-from pytest_swarm.analysis.budget import LOCK_SECONDS
+from pytest_swarm.analysis.metrics import LOCK_SECONDS
 from pytest_swarm.checks.schema.locks import MIN_WAIT_SECONDS, BlockedQuery
 from pytest_swarm.checks.schema.probes import DatabaseProbe
 from pytest_swarm.checks.schema.row_counts import Counts, retyped_tables, rewritten_tables

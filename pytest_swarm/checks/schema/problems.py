@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaAudit, SchemaChange
-from pytest_swarm.analysis.budget import ROWS_KEY
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.traits import Trait
+from pytest_swarm.analysis.metrics import ROWS_KEY
 from pytest_swarm.checks.schema.migration_problems import (
     MigrationProblem,
     claims_of_migration,

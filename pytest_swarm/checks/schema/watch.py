@@ -51,7 +51,7 @@ class DatabaseWatch:
         self._reusable_until = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
-        self._too_large: dict[str, str] = {}
+        self._given_up: dict[str, str] = {}
         self.housekeeping: list[VanishedRows] = []
         """The losses that a control has excused."""
 
@@ -205,9 +205,9 @@ class DatabaseWatch:
 
     def _read_each(self, jobs: Mapping[str, Callable[[], _Value]]) -> tuple[dict[str, _Value], dict[str, str]]:
         """A read that has reached a limit may still run in its server, so further ones would overload it."""
-        found, problems = self._schemas.read_each({name: jobs[name] for name in jobs if name not in self._too_large})
-        self._too_large |= {name: why for name, why in problems.items() if name in self._schemas.reached_limits}
-        return found, problems | {name: why for name, why in self._too_large.items() if name in jobs}
+        found, problems = self._schemas.read_each({name: jobs[name] for name in jobs if name not in self._given_up})
+        self._given_up |= {name: why for name, why in problems.items() if name in self._schemas.reached_limits}
+        return found, problems | {name: why for name, why in self._given_up.items() if name in jobs}
 
     def _latest(self, service: str) -> Counts:
         return readings[-1].counts if (readings := self._readings.get(service)) else {}

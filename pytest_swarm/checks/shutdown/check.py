@@ -6,7 +6,8 @@ import dataclasses
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
-from pytest_swarm.analysis.budget import ABANDONED_KEY, ANY, Budget, Verdict
+from pytest_swarm.analysis.budget import ANY, Budget, Verdict
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 from pytest_swarm.analysis.sample import is_sample
 from pytest_swarm.checks.shutdown.problems import ShutdownExplainer
 from pytest_swarm.measure.check import Check

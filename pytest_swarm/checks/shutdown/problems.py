@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, ShutdownFault
-from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 from pytest_swarm.checks.shutdown.same_stop import (
     ShutdownProblem,
     despite_graceful_stop,

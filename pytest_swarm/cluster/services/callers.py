@@ -22,6 +22,7 @@ from pytest_swarm.cluster.services.listening_ports import client_addresses, list
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_ports import connection_tables
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime.host.engine_client import running_container
 
 # swarmd balances in the node's own namespace, and Docker in one for each network.
 _BALANCERS = (
@@ -149,7 +150,7 @@ class RecentConnections:
 def _has_exited(swarm: Swarm, task: ApiObject) -> bool:
     """The managers learn of an exit only later."""
     node = cast(Node, swarm.node_of(task))
-    return not (node.is_down or node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"}))
+    return not (node.is_down or running_container(node.client.api, task))
 
 
 def _parse(tables: str, own_addresses: Set[str]) -> _TaskConnections:

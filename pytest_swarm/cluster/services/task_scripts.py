@@ -9,6 +9,7 @@ from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject
+from pytest_swarm.runtime.host.engine_client import running_container
 from pytest_swarm.runtime.nested import lookup
 
 
@@ -20,9 +21,9 @@ def run_script(cluster: SwarmAccess, task: ApiObject, script: str, *arguments: s
             return ""
         pid = lookup(task, "Status.ContainerStatus.PID")
         if not pid:  # the status of a task that is still starting may lack its container
-            containers = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})
-            if not containers:
+            container = running_container(node.client.api, task)
+            if container is None:
                 return ""
-            pid = node.client.api.inspect_container(containers[0]["Id"])["State"]["Pid"]
+            pid = node.client.api.inspect_container(container)["State"]["Pid"]
         return node.read_command(["sh", "-c", script, "sh", str(pid), *arguments])
     return ""

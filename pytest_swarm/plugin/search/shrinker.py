@@ -6,7 +6,8 @@ import time
 
 import pytest
 
-from pytest_swarm.analysis.budget import UNRECOVERED_KEY, Budget
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.metrics import UNRECOVERED_KEY
 from pytest_swarm.measure.failure_causes import FailureCause
 from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.plans.plan import UpdatePlan

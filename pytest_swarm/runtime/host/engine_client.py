@@ -39,6 +39,7 @@ OLDEST_API = (1, 41)
 # Labels that swarm mode puts on a task's container.
 SERVICE_LABEL = "com.docker.swarm.service.id"
 TASK_LABEL = "com.docker.swarm.task.name"
+TASK_ID_LABEL = "com.docker.swarm.task.id"
 _UNIX_SCHEME = "http+unix://"
 LOCAL = "unix:///var/run/docker.sock"
 _TLS_HINT = "; if it requires TLS, set DOCKER_TLS_VERIFY=1 and DOCKER_CERT_PATH, or use a context with certificates"
@@ -241,3 +242,9 @@ def causes_of(error: BaseException | None) -> Iterator[BaseException]:
     while error is not None:
         yield error
         error = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+
+
+def running_container(api: docker.APIClient, task: Mapping[str, Any]) -> str | None:
+    """Return the ID of a task's container, if that runs. The task's status shows its start and its exit only later."""
+    containers = api.containers(filters={"label": f"{TASK_ID_LABEL}={task['ID']}"})
+    return str(containers[0]["Id"]) if containers else None

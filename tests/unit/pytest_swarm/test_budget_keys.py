@@ -17,7 +17,7 @@ from unittest import mock
 import pytest
 
 from pytest_swarm import DnsWatch, Fault
-from pytest_swarm.analysis import budget
+from pytest_swarm.analysis import metrics
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
@@ -438,12 +438,12 @@ def of_skew(load, audits):
 
 def test_every_key_has_a_harm():
     # The percentiles and the downtimes are families of keys.
-    assert {case.values[1] for case in CASES} == {*budget._METRICS, "p99", "downtime.shop"}
+    assert {case.values[1] for case in CASES} == {*metrics.METRICS, "p99", "downtime.shop"}
 
 
 @pytest.mark.parametrize(("harm", "key", "value"), CASES)
 def test_a_harm_breaks_its_key(tmp_path, monkeypatch, harm, key, value):
-    limit = 1 if key == budget.MIN_REPLICAS_KEY else 0
+    limit = 1 if key == metrics.MIN_REPLICAS_KEY else 0
 
     result = harm(ScriptedLoad(tmp_path, monkeypatch, f"{key}={limit}"))
 
@@ -459,7 +459,7 @@ def run_of(harm, folder, limits):
         return harm(load)
 
 
-OF_DEFAULTS = [case.values[:2] for case in CASES if case.values[1] in {*budget.DEFAULTS, budget.UNEXPECTED_KEY}]
+OF_DEFAULTS = [case.values[:2] for case in CASES if case.values[1] in {*metrics.DEFAULTS, metrics.UNEXPECTED_KEY}]
 
 
 @pytest.mark.parametrize("harm", dict(OF_DEFAULTS), ids=lambda harm: harm.__name__)

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, NamedTuple
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.budget import NOT_RUN_KEY
+from pytest_swarm.analysis.metrics import NOT_RUN_KEY
 from pytest_swarm.runtime.messages import counted, first_few
 
 RUNTIMES = {".py": "python", ".rb": "ruby", ".js": "node", ".cjs": "node", ".mjs": "node"}

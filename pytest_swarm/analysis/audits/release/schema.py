@@ -10,11 +10,11 @@ from msgspec import Meta, Struct, field, structs
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import delays_between
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import without_message
+from pytest_swarm.analysis.metrics import LOCK_KEY
 from pytest_swarm.runtime.messages import counted
 
 Kind = Literal[

@@ -32,8 +32,8 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import ASSETS_KEY, JOBS_FAILED_KEY
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.metrics import ASSETS_KEY, JOBS_FAILED_KEY
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.sweep.messages import START

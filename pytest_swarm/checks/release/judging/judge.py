@@ -100,7 +100,7 @@ class _Trial:
             return
         self.samples += row.failures
         attempts = max(attempts, self.samples)
-        if _has_risen(self.log_ratio(attempts), subjects):
+        if _exceeds_threshold(self.log_ratio(attempts), subjects):
             self.has_risen = True
             may_be_flaky = row.subject.visitor in _SUITES or row.subject.aspect is Aspect.EFFECT
             is_rate_known = not (self.control.part or may_be_flaky)
@@ -131,7 +131,7 @@ def log_ratio(failures: int, attempts: int, usual: float) -> float:
     return failures * math.log(broken / usual) + (attempts - failures) * math.log(1 / 2)
 
 
-def _has_risen(ratio: float, subjects: int) -> bool:
+def _exceeds_threshold(ratio: float, subjects: int) -> bool:
     """The subjects of a state share its level."""
     return ratio >= math.log(subjects / _LEVEL_PER_STATE)
 
@@ -144,7 +144,7 @@ def is_decisive(cell: Cell) -> bool:
 def has_recurred(failures: int, attempts: int, subjects: int) -> bool | None:
     """Decide the attempts on one of several subjects, whose control has no failure. Return None if more are needed."""
     ratio = log_ratio(failures, attempts, 0.0)
-    if _has_risen(ratio, subjects):
+    if _exceeds_threshold(ratio, subjects):
         return True
     return None if failures and ratio > math.log(_SETTLED_RATIO) else False
 

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.baseline import Comparison, Figures, Tolerance, compare, parse_tolerances, with_full_names
-from pytest_swarm.analysis.budget import BadBudget, figures_of
+from pytest_swarm.analysis.budget import BadBudget
 from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.metrics import figures_of
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.report.terminal import comparison_lines
 from pytest_swarm.session import baseline_store

@@ -11,24 +11,26 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis import budget
+from pytest_swarm.analysis import metrics
 from pytest_swarm.analysis.budget import (
-    DEFAULTS,
     BadBudget,
     Budget,
     Verdict,
     breach_report,
-    downtime_key,
-    figures_of,
     format_measured,
-    is_broken_by_downtime,
-    is_figure,
-    is_latency_key,
     parse_seconds,
     require_in_baselines,
 )
 from pytest_swarm.analysis.held_connections import Disconnect, WebSockets
 from pytest_swarm.analysis.ledger import LOST_CLASSES, Ledger, balance
+from pytest_swarm.analysis.metrics import (
+    DEFAULTS,
+    downtime_key,
+    figures_of,
+    is_broken_by_downtime,
+    is_figure,
+    is_latency_key,
+)
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.verdict.claims import Harm
 from pytest_swarm.verdict.counts import total
@@ -195,9 +197,9 @@ def test_a_ratio_of_zero_allows_no_loss() -> None:
     assert broken("ratio=0", ledger_of("reset")) != []
 
 
-def test_each_key_of_a_class_or_a_connection_reads_its_own_figure() -> None:
+def test_each_key_of_a_class_or_a_connection_reads_its_own_figure(monkeypatch: pytest.MonkeyPatch) -> None:
     # The import builds the table of these keys. A mutation test sees only the code that runs during a test.
-    parse = runpy.run_path(budget.__file__, run_name=budget.__name__)["Budget"].parse
+    monkeypatch.setattr(metrics, "METRICS", runpy.run_path(metrics.__file__, run_name=metrics.__name__)["METRICS"])
     keys = [
         "reset",
         "websockets_cut",
@@ -207,7 +209,7 @@ def test_each_key_of_a_class_or_a_connection_reads_its_own_figure() -> None:
         "streams_dropped",
         "stream_gap",
     ]
-    limits = parse(",".join(["lost=any", *(f"{key}=0" for key in keys)]))
+    limits = Budget.parse(",".join(["lost=any", *(f"{key}=0" for key in keys)]))
     closed = Disconnect(client=0, moment=1.0, how="closed-1001", seconds=7.0, reconnected=True)
     dropped = Disconnect(client=1, moment=1.0, how="dropped", seconds=5.0, reconnected=True)
     without = ledger_of("reset")

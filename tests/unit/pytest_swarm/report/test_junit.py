@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pytest_swarm import Result
-from pytest_swarm.analysis.budget import figures_of
 from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.metrics import figures_of
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.report.junit import figures_in, properties_of
 from tests.unit.pytest_swarm.books import record

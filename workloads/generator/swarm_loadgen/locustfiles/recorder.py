@@ -39,7 +39,7 @@ from swarm_loadgen.user_file.request_defaults import apply_request_defaults
 from swarm_loadgen.user_file.routing import redirect_connections
 from swarm_loadgen.user_file.site import Site
 from swarm_loadgen.user_file.task_errors import TaskErrors
-from swarm_loadgen.user_file.users import Users
+from swarm_loadgen.user_file.users import Users, user_of
 
 _CONTROL_FLOW = (
     errors.StopUser,
@@ -93,11 +93,10 @@ class Recorder:
         self._records.write(self._connections.complete(record))
 
     def _note_lead(self, record: ClientRecord, response: Any) -> None:
-        greenlet = gevent.getcurrent()
+        user = user_of(gevent.getcurrent(), self._runner)
         is_json = is_good_read(record) and record.shape and "json" in record.shape.media_type
-        # A killed greenlet may still finish its request, but gevent has dropped its arguments.
-        if is_json and greenlet in self._runner.user_greenlets and greenlet.args and hasattr(response, "request"):
-            self.leads.learn(type(greenlet.args[0]).__name__, url_of(response.request), response.content or b"")
+        if is_json and user and hasattr(response, "request"):
+            self.leads.learn(type(user).__name__, url_of(response.request), response.content or b"")
 
     def on_stopping(self, **_: Any) -> None:
         self._greenlets.append(gevent.spawn(self.users.end_after, locustfiles.CONFIG.read_timeout))

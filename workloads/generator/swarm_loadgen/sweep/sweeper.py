@@ -41,6 +41,7 @@ from swarm_loadgen.sweep.visitor import Habits, Span, Visitor
 from swarm_loadgen.targets import Target, parse_target
 from swarm_loadgen.user_file.events import SENT, record_of_event
 from swarm_loadgen.user_file.task_errors import TaskErrors
+from swarm_loadgen.user_file.users import live_users
 
 _POLL_SECONDS = 0.05
 _KILL_SECONDS = 1.0
@@ -121,7 +122,7 @@ class Sweeper:
                     _isolate(self._environment)
                     intercept_sleeps()
                     assert self._environment.runner is not None
-                    self._habits.lenders = [each.args[0] for each in self._environment.runner.user_greenlets if each]
+                    self._habits.lenders = list(live_users(self._environment.runner).values())
                 self._order = order
                 self._habits.limit_factor = order.limit_factor
                 write_atomically(self._result_file, self._result_of(order).to_json())

@@ -21,6 +21,16 @@ _POLL_SECONDS = 0.05
 _TIMEOUT_MARGIN = 0.5
 
 
+def user_of(greenlet: Any, runner: Runner) -> User | None:
+    """Return the load's user that a greenlet runs. A killed one may still finish its request, but has no arguments."""
+    return greenlet.args[0] if greenlet in runner.user_greenlets and greenlet.args else None
+
+
+def live_users(runner: Runner) -> dict[Any, User]:
+    """Return the load's users by their greenlets."""
+    return {each: user for each in runner.user_greenlets if not each.dead and (user := user_of(each, runner))}
+
+
 class Users:
     """Each user is a greenlet. Locust has no events for the start of a task or of a request, so this wraps both."""
 
@@ -40,16 +50,15 @@ class Users:
         patches.REQUEST_START.replace(self._noting_request)
 
     def counts(self) -> UserCounts:
-        greenlets = self._alive()
+        greenlets = live_users(self._runner)
         starting = sum(map(self.is_starting, greenlets))
         has_shape = self._runner.environment.shape_class is not None
         return UserCounts(starting, len(greenlets) - starting, self._is_spawning, has_shape)
 
     def is_starting(self, greenlet: Any) -> bool:
-        if greenlet in self._running or greenlet not in self._runner.user_greenlets:
-            return False
-        # A class with a `run` of its own has neither `on_start` nor tasks. A killed greenlet has no arguments.
-        return bool(greenlet.args) and type(greenlet.args[0]).run is User.run
+        user = user_of(greenlet, self._runner)
+        # A class with a `run` of its own has neither `on_start` nor tasks.
+        return user is not None and greenlet not in self._running and type(user).run is User.run
 
     def note_failure(self, request_id: str) -> str | None:
         """Return the id of the first request that has failed in the current user's task, unless it is this one."""
@@ -66,12 +75,9 @@ class Users:
         deadline = time.monotonic() + timeout + _TIMEOUT_MARGIN
         while self._requesting and time.monotonic() < deadline:
             gevent.sleep(_POLL_SECONDS)
-        unknown = {greenlet for greenlet in self._alive() if not isinstance(greenlet.args[0], HTTP_USERS)}
+        unknown = {greenlet for greenlet, user in live_users(self._runner).items() if not isinstance(user, HTTP_USERS)}
         self.unfinished = len(self._requesting | unknown)
         self._runner.user_greenlets.kill(block=False)
-
-    def _alive(self) -> list[Any]:
-        return [greenlet for greenlet in self._runner.user_greenlets if greenlet.args and not greenlet.dead]
 
     def _on_spawned(self, **_: Any) -> None:
         self._is_spawning = False

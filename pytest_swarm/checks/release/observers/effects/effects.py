@@ -175,7 +175,7 @@ def unexplained(effect: JobEffect, explained: Sequence[float]) -> list[float]:
     return missing
 
 
-def has_risen(before: Sequence[float], seconds_before: float, after: Sequence[float], seconds: float) -> bool:
+def gains_more_rows(before: Sequence[float], seconds_before: float, after: Sequence[float], seconds: float) -> bool:
     """Whether a table gains more rows without a request: twice as many at once, or far more in the same time."""
 
     def most_at_once(times: Sequence[float]) -> int:

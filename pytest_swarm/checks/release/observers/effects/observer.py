@@ -24,7 +24,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.observers.effects.confirmation import Confirmation, SetUp
 from pytest_swarm.checks.release.observers.effects.effects import (
-    has_risen,
+    gains_more_rows,
     unexplained,
     unfinished,
     with_effects,
@@ -180,14 +180,14 @@ class EffectsObserver(SweepObserver, JobWitness):
         for table, times in self.effects.unrequested().items():
             before = [time for time in times if time < old_until]
             after = [time for time in times if old_until <= time < mixed]
-            if has_risen(before, seconds, after, mixed - old_until) or (table in known and times and not before):
+            if gains_more_rows(before, seconds, after, mixed - old_until) or (table in known and times and not before):
                 unclear[table] = before
             elif before:
                 self._scheduled[table] = ""
         idle = self.effects.idle(_IDLE_SECONDS) if unclear else {}
         for table, before in unclear.items():
             times = idle.get(table, [])
-            if has_risen(before, seconds, times, _IDLE_SECONDS):
+            if gains_more_rows(before, seconds, times, _IDLE_SECONDS):
                 old = f"{len(before)} in {seconds:.0f} s before the release"
                 self._scheduled[table] = f"gained {counted(len(times), 'row')} in {_IDLE_SECONDS:g} s, against {old}"
             elif times:

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.jobs import DOUBLED, DROPPED, EffectCount, JobsAudit
 from pytest_swarm.analysis.audits.release.observations import Judgment
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import EFFECTS_KEY, JOBS_LOST_KEY
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.metrics import EFFECTS_KEY, JOBS_LOST_KEY
 from pytest_swarm.checks.release.observers.jobs.problems import JobProblem, claim_of_stop, jobs_of
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.jobs import JobCounts, JobsAudit, StopCause, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Cell
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.service_facts import SHELLS
+from pytest_swarm.analysis.metrics import JOBS_FAILED_KEY, JOBS_LOST_KEY
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Claim, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.counts import BudgetCount

@@ -17,7 +17,12 @@ from pytest_swarm.analysis.audits.release.sweeps import (
     SweepProblem,
     TaskFailure,
 )
-from pytest_swarm.analysis.budget import (
+from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.causes.upstream_errors import failure_in
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
+from pytest_swarm.analysis.metrics import (
     ASSETS_KEY,
     ERRORS_KEY,
     JOBS_FAILED_KEY,
@@ -26,11 +31,6 @@ from pytest_swarm.analysis.budget import (
     ROUTES_KEY,
     SERVICES_KEY,
 )
-from pytest_swarm.analysis.causes.proof import Source
-from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.analysis.causes.upstream_errors import failure_in
-from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
 from pytest_swarm.checks.release.steps.crawl.problems import how_found
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.acceptance import error_name

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.changed_code import TracedFile
-from pytest_swarm.analysis.budget import NOT_RUN_KEY
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.metrics import NOT_RUN_KEY
 from pytest_swarm.checks.release.steps.changed_code.origins import errors_of, origins_of
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.observations import Visitor
 from pytest_swarm.analysis.audits.release.sweeps import ChangedResponses, TaskFailure
-from pytest_swarm.analysis.budget import RESPONSES_KEY
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.metrics import RESPONSES_KEY
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
 from pytest_swarm.verdict.counts import BudgetCount, measured

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, StopKind
-from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.metrics import ABANDONED_KEY
 from pytest_swarm.checks.shutdown.same_stop import despite_graceful_stop, fails_at_stops, losses_at_stops
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Claim, Harm, LoggedLine, ProblemKind, Rank

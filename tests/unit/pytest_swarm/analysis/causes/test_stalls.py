@@ -6,12 +6,12 @@ import dataclasses
 
 import pytest
 
-from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.cpu_pressure import CpuSample
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import verdict
 from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.metrics import LOCK_KEY
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from tests.unit.pytest_swarm.books import record
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
+from pytest_swarm.analysis.metrics import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import step_of
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Draft

@@ -10,10 +10,11 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailure
 from pytest_swarm.analysis.audits.release.skew import SkewAudit, SkewProblem
-from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY, Budget
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.metrics import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.known_problems import entries_for
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.acceptance import error_name

@@ -8,8 +8,8 @@ from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.proof import untested_services
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
-from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
 from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.metrics import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import skew_harms, step_of
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.sections import skew_sections
 from pytest_swarm.runtime.messages import Dialect, counted

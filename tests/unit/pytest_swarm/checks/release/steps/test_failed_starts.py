@@ -21,11 +21,12 @@ def titles_after(*errors, parts=PARTS):
     """Each twin raises the next error, or starts if that is None."""
     left = list(errors)
 
+    @contextlib.contextmanager
     def running(state, *, is_first_deploy):
         assert is_first_deploy == (len(left) < len(errors))
         if error := left.pop(0):
             raise error
-        return contextlib.nullcontext()
+        yield
 
     experiments = repeat_start(Fake(parts=parts, running=running), {"shop_api": "api"})
     assert left == []

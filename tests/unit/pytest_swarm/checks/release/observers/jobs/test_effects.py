@@ -8,7 +8,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.effects.effects import (
     JobEffect,
     effects_among,
-    has_risen,
+    gains_more_rows,
     unexplained,
     with_effects,
 )
@@ -119,4 +119,4 @@ def test_a_scheduler_may_add_a_few_rows_to_the_table_of_an_effect():
     ids=["as before", "not seen before", "none", "always two", "in each replica", "far more often"],
 )
 def test_rows_without_requests_rise_with_more_at_once_or_with_a_far_higher_rate(before, after, expected):
-    assert has_risen(before, 20, after, 30) is expected
+    assert gains_more_rows(before, 20, after, 30) is expected

@@ -6,7 +6,8 @@ import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit, ChangedFunction, DiffLine, TracedFile
-from pytest_swarm.analysis.budget import NOT_RUN_KEY, Verdict
+from pytest_swarm.analysis.budget import Verdict
+from pytest_swarm.analysis.metrics import NOT_RUN_KEY
 from pytest_swarm.checks.release.steps.changed_code.problems import ChangedCodeExplainer
 from pytest_swarm.verdict.explainer import Support
 from pytest_swarm.verdict.model import Step
