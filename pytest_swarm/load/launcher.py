@@ -27,10 +27,11 @@ from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUS
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
 from pytest_swarm.load.container_files import FILES_LINK, HOME, RESULTS_LINK, archive_of
-from pytest_swarm.load.project.container_copy import ContainerCopy
+from pytest_swarm.load.project.container_copy import ContainerCopy, install_packages
 from pytest_swarm.load.project.remedies import Gaps, remedy_for
 from pytest_swarm.load.project.scan import LocustProject, scan_project
 from pytest_swarm.load.project.search_path import python_path
+from pytest_swarm.load.project.site_packages import SitePackages
 from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.host.relay.mirror import Mirror
@@ -109,7 +110,9 @@ class ContainerLauncher:
         if self._copy is None:
             self._locust_start = self._threads.submit(self._run_builtin)
         else:
-            self._run_project(environment)
+            # These steps may take long, so they must not delay an interruption.
+            packages = self._copy.packages(self._cluster.host.version()["Arch"], self._cluster.progress)
+            self._locust_start = self._threads.submit(self._run_project, environment, packages, self._copy.files())
 
     def start_control(self) -> str:
         """Return HOST:PORT of the control target, once it has started."""
@@ -203,14 +206,13 @@ class ContainerLauncher:
         self._create(_builtin_command(self.files), {"PYTHONDONTWRITEBYTECODE": "1"}, HOME, [])
         self._fill_and_start({}, {})
 
-    def _run_project(self, environment: Mapping[str, str]) -> None:
+    def _run_project(self, environment: Mapping[str, str], packages: SitePackages, files: dict[str, Path]) -> None:
         copy = self._copy
         assert copy is not None
         command = _project_command(self.files, [copy.place(folder) for folder in copy.project.search_path])
         path = [copy.place(folder) for folder in python_path() if folder in copy.project.search_path]
         self._create(command, {**copy.variables, **environment}, copy.place(copy.project.working_directory), path)
-        links = copy.install_packages(self._container, self._cluster.host.version()["Arch"], self._cluster.progress)
-        self._fill_and_start(copy.files(), links)
+        self._fill_and_start(files, install_packages(packages, self._container))
 
     def _create(self, command: list[str], environment: Mapping[str, str], directory: str, path: list[str]) -> None:
         variables = {**environment, "HOME": HOME, "PYTHONPATH": ":".join([GENERATOR_MOUNT, LOCUST_MOUNT, *path])}

@@ -1,23 +1,20 @@
-"""Detects which ports serve HTTP or HTTPS. This file also runs in a container, so it uses only the standard library:
-
-python3 -c SOURCE '{"addresses": ["10.0.0.2"], "ports": [80, 22], "path": "/", "seconds": 10}'
-"""
+"""Detects which ports serve HTTP or HTTPS."""
 
 from __future__ import annotations
 
 import contextlib
 import itertools
-import json
 import socket
 import ssl
-import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import IO
 
 Result = tuple[str, int]
 """A port's scheme and response status; an empty scheme and 0 if the port does not serve HTTP."""
+Way = Callable[[str, int], tuple[str, int]]
+"""Returns the host and the port at which this machine reaches an address and a port."""
 
 _TIMEOUT = 3.0
 _PAUSE_SECONDS = 0.5
@@ -28,10 +25,14 @@ _LINE_MAX = 65536
 _THREADS_MAX = 32
 
 
-def request_status(address: str, port: int, path: str, scheme: str, host: str = "") -> int:
+def directly(address: str, port: int) -> tuple[str, int]:
+    return address, port
+
+
+def request_status(address: str, port: int, path: str, scheme: str, host: str = "", way: Way = directly) -> int:
     """Return the status of a GET request, or 0 if the port does not respond in HTTP."""
     with contextlib.suppress(OSError, ValueError), contextlib.ExitStack() as stack:
-        connection = stack.enter_context(socket.create_connection((address, port), timeout=_TIMEOUT))
+        connection = stack.enter_context(socket.create_connection(way(address, port), timeout=_TIMEOUT))
         if scheme == "https":
             context = ssl.create_default_context()
             context.check_hostname = False
@@ -59,25 +60,31 @@ def _final_status(response: IO[bytes]) -> int:
     return 0
 
 
-def scheme_of(address: str, port: int, path: str, host: str = "") -> Result:
+def scheme_of(address: str, port: int, path: str, host: str = "", way: Way = directly) -> Result:
     """Try HTTP, then HTTPS: a server that expects TLS may respond to plain HTTP with 400, and Traefik with 404."""
-    status = request_status(address, port, path, "http", host)
+    status = request_status(address, port, path, "http", host, way)
     if status not in (0, 400, 404):
         return "http", status
-    encrypted = request_status(address, port, path, "https", host)
+    encrypted = request_status(address, port, path, "https", host, way)
     if encrypted and (status, encrypted) != (404, 404):
         return "https", encrypted
     return ("http", status) if status else ("", 0)
 
 
 def probe(
-    addresses: list[str], ports: list[int], path: str, seconds: float, host: str = "", retry_on: Sequence[int] = ()
+    addresses: list[str],
+    ports: list[int],
+    path: str,
+    seconds: float,
+    host: str = "",
+    retry_on: Sequence[int] = (),
+    way: Way = directly,
 ) -> dict[int, Result]:
     """Probe for up to `seconds`, until one port serves HTTP and returns no `retry_on` status at any address."""
 
     def probe(endpoint: tuple[int, str]) -> Result:
         port, address = endpoint
-        return scheme_of(address, port, path, host)
+        return scheme_of(address, port, path, host, way)
 
     endpoints = list(itertools.product(ports, addresses))
     deadline = time.monotonic() + seconds
@@ -96,8 +103,3 @@ def probe(
 def _least_ready(results: Sequence[Result], retry_on: Sequence[int]) -> Result:
     served = [(scheme, status) for scheme, status in results if scheme]
     return min(served, key=lambda result: result[1] not in retry_on, default=("", 0))
-
-
-if __name__ == "__main__":
-    # The engine streams logs by line, and may drop a line without a newline.
-    sys.stdout.write(f"{json.dumps(list(probe(**json.loads(sys.argv[1])).items()))}\n")

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Sequence
-from pathlib import Path
-from typing import Any
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.load_settings.validation import read_statuses
@@ -16,7 +13,6 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import probe
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock
-from pytest_swarm.runtime.host.short_lived import output_of
 
 DISCOVERY_SECONDS = 30.0
 """How long a proxy may take to discover a change: Traefik polls every 15 s."""
@@ -45,30 +41,19 @@ def wait_for_route(cluster: Swarm, service: Service, entrance: Service, settings
 def probe_ports(
     cluster: Swarm, ports: Sequence[int], settings: LoadSettings, seconds: float, retry_on: frozenset[int]
 ) -> dict[int, probe.Result]:
-    """Run the probe where the load will run: in a container on the cluster's network, or else in this process."""
+    """Probe these published ports on every node."""
     if settings.locustfile is not None:
         # Only the file knows its host and its paths, so its own first requests show whether a route is missing.
         retry_on &= NOT_STARTED
-    arguments: dict[str, Any] = {
-        "addresses": [node.address for node in cluster.nodes],
-        "ports": list(ports),
-        # A command line is not private, and a query may contain a secret.
-        "path": settings.path.partition("?")[0],
-        "seconds": seconds,
-        "host": settings.request.host_header,
-        "retry_on": sorted(retry_on - read_statuses(settings.expect)),
-    }
-    if not has_local_network(cluster):
-        return probe.probe(**arguments)
-    output = output_of(
-        cluster.host,
-        cluster.image,
-        ["-c", Path(probe.__file__).read_text(encoding="utf-8"), json.dumps(arguments)],
-        entrypoint="python3",
-        network_mode=cluster.network.name,
-        labels=cluster.owner.labels,
+    return probe.probe(
+        [node.address for node in cluster.nodes],
+        list(ports),
+        settings.path.partition("?")[0],  # a query may contain a secret
+        seconds,
+        settings.request.host_header,
+        sorted(retry_on - read_statuses(settings.expect)),
+        cluster._link.forward if has_local_network(cluster) else probe.directly,
     )
-    return {port: (scheme, status) for port, (scheme, status) in json.loads(output)}
 
 
 def _changes(service: Service) -> list[float]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 
 from pytest_swarm.analysis.load_settings.routes import distinct_routes
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
@@ -18,6 +19,7 @@ from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
 from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen import routes
@@ -50,6 +52,7 @@ class Series:
         self._checks_for = checks_for
         self._targets: list[ServiceTarget] = []
         self._prepared: ContainerLauncher | None = None
+        self._discarding: Future[None] | None = None
 
     def prepare(self) -> None:
         """Start the container of the first load now, because importing Locust takes seconds."""
@@ -79,9 +82,10 @@ class Series:
         if in_path := PathMask(self.swarm.confidential).hidden_segments(workload.shown_path):
             self.swarm.confidential.update(in_path)
             workload = dataclasses.replace(workload, masked=(*workload.masked, *in_path))
-        if workload.locustfile is not None:
+        if workload.locustfile is not None and self._prepared is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
-            self._stop_prepared()
+            self._discarding = in_background(self._prepared.stop, "unused load")
+            self._prepared = None
         # The previous load's process would take CPU time from this one.
         self._close_targets()
         config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
@@ -113,6 +117,8 @@ class Series:
         self._prepared = None
         if prepared is not None:
             prepared.stop()
+        if self._discarding is not None:
+            self._discarding.result()
 
 
 def require_locustfile(workload: LoadSettings) -> None:

@@ -55,17 +55,14 @@ class ContainerCopy:
         files = {name: path for name, path in files.items() if not _is_reserved(name)}
         return {**files, f"{_CERTIFI}/cacert.pem": Path(certifi.where())}
 
-    def install_packages(self, container: Any, machine: str, progress: Callable[[str], None]) -> dict[str, str]:
-        """Copy the packages to the cluster's volume, and return the links to them that the container needs."""
+    def packages(self, machine: str, progress: Callable[[str], None]) -> SitePackages:
+        """Return the packages that the project needs. Those with compiled code may have to be downloaded."""
         installed = installed_in(site_folders())
         packages = collect_packages(self.project.names, installed, machine, progress)
         modules = {module for distribution in installed.values() for module in distribution.modules}
         modules |= {package.name for package in self.project.packages}
         self._gaps = Gaps(packages.problems, modules, sys.stdlib_module_names, os.environ.keys() - self.variables)
-        links = dict(_CERTIFI_LINKS)
-        if packages.files:
-            links[f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages"] = _upload(packages, container)
-        return links
+        return packages
 
     def remedy(self, error: str) -> str:
         file = missing_file(error).removeprefix(self._root)
@@ -73,6 +70,14 @@ class ContainerCopy:
             remedy = f"name its path in one string of the locustfile, and keep it under {MAX_MEGABYTES} MB"
             return f"it was not copied to the load's container: {remedy}"
         return remedy_for(error, self._gaps)
+
+
+def install_packages(packages: SitePackages, container: Any) -> dict[str, str]:
+    """Copy the packages to the cluster's volume, and return the links to them that the container needs."""
+    links = dict(_CERTIFI_LINKS)
+    if packages.files:
+        links[f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages"] = _upload(packages, container)
+    return links
 
 
 def _upload(packages: SitePackages, container: Any) -> str:

@@ -8,7 +8,6 @@ import functools
 import itertools
 import time
 from collections.abc import Callable, Collection, Iterator
-from concurrent.futures import wait
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.experiments import Part
@@ -26,7 +25,6 @@ from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
 from pytest_swarm.checks.release.stages.swarm.snapshot import Snapshot
 from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
 from pytest_swarm.load.project.scan import LocustProject
-from pytest_swarm.runtime.background import in_background
 from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed
 from pytest_swarm.stack.members import running_roles
 from swarm_loadgen.sweep.messages import Order, Result
@@ -111,13 +109,11 @@ class Twins:
         with contextlib.ExitStack() as running:
             file = SweptFile(stack.load, name, project, settings)
             running.callback(file.stop)
-            prepared = in_background(file.prepare, "twin's file")
-            running.callback(wait, [prepared])
+            file.prepare()
             site = running.enter_context(
                 self._stage.enter(dataclasses.replace(blueprint, data=data, instrument=instrument))
             )
             assert site.data is not None
-            prepared.result()
             file.start(site.data.addresses())
             yield Twin(state, site, functools.partial(self._send, file))
 
