@@ -130,6 +130,8 @@ class Swarm(abc.ABC):
         """The services whose downtime the running test accepts, so that a deploy need not warn of it."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
+        self._node_names: dict[str, str] = {}
+        """By ID, which never passes to another node."""
         self.operations_in_progress: list[Operation] = []
         """The drains and kills of tasks that are in progress, perhaps in another thread."""
         self.killed_nodes = KilledNodes()
@@ -202,10 +204,12 @@ class Swarm(abc.ABC):
 
     def node_of(self, task: Task) -> SwarmNode:
         """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
-        for name, node_id in self.node_ids().items():
-            if node_id == task.get("NodeID"):
-                return self.node(name)
-        raise NoSuchNode(f"task {task['ID']} is on no node of the swarm")
+        node_id = task.get("NodeID") or ""
+        if node_id not in self._node_names:
+            self._node_names = {key: name for name, key in self.node_ids().items()}
+        if (name := self._node_names.get(node_id)) is None:
+            raise NoSuchNode(f"task {task['ID']} is on no node of the swarm")
+        return self.node(name)
 
     def drain(
         self,

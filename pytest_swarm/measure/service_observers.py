@@ -33,6 +33,7 @@ class ServiceObservers:
         service = self._service = load.service
         self._results = load.config.results
         self._running = contextlib.ExitStack()
+        self._polling = self._running.enter_context(contextlib.ExitStack())
         before = service.inspect()
         spec = before["Spec"]
         self.policy = update_policy(spec)
@@ -72,9 +73,16 @@ class ServiceObservers:
         for start in starts:
             start.result()
         self._running.enter_context(self.stack.watching())
-        self._running.enter_context(self._service.observer.follow(self.measured.on_tasks))
+        self._polling.enter_context(self._service.observer.follow(self.measured.on_tasks))
         for other in self.others:
             self._running.enter_context(other.service.observer.listen(other.on_tasks))
+
+    def after_users(self) -> None:
+        """From now on, no task's state explains a request, and the checks need the CPU time."""
+        # A task that fails beside a check's paused worker or copy is not a failure of the release.
+        self.stack.after_change()
+        self._polling.close()
+        self._polling.enter_context(self._service.observer.listen(self.measured.on_tasks))
 
     def stop(self, output: LoadOutput) -> list[ServerEvent]:
         """Return the events of the service's log."""

@@ -276,8 +276,7 @@ class ServiceTarget:
         ]
 
     def _after_users(self) -> None:
-        # A task that fails beside a check's paused worker or copy is not a failure of the release.
-        self._started.observers.stack.after_change()
+        self._started.observers.after_users()
         for check in self._checks:
             check.after_users()
 

@@ -304,6 +304,8 @@ class _Compose:
         needed = {body["environment"] for body in payloads if body and "environment" in body} | set(referenced)
         names = sorted(needed | {name for name, _ in pairs if _NAME.fullmatch(name)})
         query = {name: f"${{{name}-}}" for name in names if name not in os.environ and name != "COMPOSE_PROJECT_NAME"}
+        if not query:
+            return {}
         model, _ = self._run(["-"], "config", "--format=json", stdin=json.dumps({"services": {}, "x-values": query}))
         found: dict[str, str] = model["x-values"]
         return {name: value for name, value in found.items() if value and (name in needed or (name, value) in pairs)}

@@ -93,6 +93,7 @@ def connect_endpoint(endpoint: EngineEndpoint) -> tuple[docker.DockerClient, dic
             client.api.get_adapter(client.api.base_url).close()
             adapter = SshAdapter(url, timeout) if is_ssh else ClosingAdapter(f"http+{url}", timeout)
             client.api.mount(client.api.base_url, adapter)
+            client.api.trust_env = False  # no proxy applies, and looking for one takes a third of a request's time
         elif endpoint.tls is not None:
             client.api.mount("https://", TlsAdapter(client.api.verify))
     except (DockerException, OSError, ValueError) as error:
