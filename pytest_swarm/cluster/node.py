@@ -14,6 +14,7 @@ from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.lifecycle.link import Link, socket_mount, volume_mount
+from pytest_swarm.cluster.node_commands import NodeCommands
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.host.containers import define_container, without_reaper
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
 STORAGE = "/var/lib/docker"
 FIRST_STORAGE = "/var/lib/swarm-first-node"
 _LOG_LINES = 30
-_READ_ATTEMPTS = 3
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,6 +77,7 @@ class Node:
         self._socket = socket
         self._link = link
         self._client: docker.DockerClient | None = None
+        self._commands = NodeCommands(self)
 
     @property
     def container_name(self) -> str:
@@ -140,24 +141,15 @@ class Node:
 
     def run_command(self, command: list[str]) -> str:
         """Run a command in the node and return its output. Raises RuntimeError if it fails."""
-        status, output = self.container.exec_run(command)
+        status, output = self._commands.run(command)
         if status != 0:  # the arguments may be a probe's source, and the output its traceback
-            raise RuntimeError(f"{self.name}: {command[0]} exited with status {status}: {failure_line(output)}")
-        return str(output.decode(errors="replace"))
-
-    def read_command(self, command: list[str]) -> str:
-        """Run a read-only command that always prints something, and retry it if the output is empty.
-
-        `exec_run` sometimes returns before its output arrives, which would be mistaken for "no connections" or "no
-        requests". Raises RuntimeError if the command fails or never prints anything.
-        """
-        for _ in range(_READ_ATTEMPTS):
-            if text := self.run_command(command):
-                return text
-        raise RuntimeError(f"{self.name}: {command[0]} printed nothing")
+            reason = failure_line(output.encode())
+            raise RuntimeError(f"{self.name}: {command[0]} exited with status {status}: {reason}")
+        return output
 
     def close(self) -> None:
         """Close the client's connections. The container keeps running."""
+        self._commands.close()
         if self._client is not None:
             self._client.close()
 

@@ -1,15 +1,19 @@
-"""Runs modules of this package with a node's Python, in a container's network namespace, and exchanges JSON lines."""
+"""Runs modules of this package with a node's Python, and exchanges JSON lines."""
 
 from __future__ import annotations
 
 import contextlib
 import importlib.resources
 import json
+import selectors
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.host.frames import STDOUT, read_frames
 from pytest_swarm.runtime.one_line import failure_line
+
+if TYPE_CHECKING:
+    from pytest_swarm.cluster.node import Node
 
 _LOADER = """\
 import json, os, sys, types
@@ -32,10 +36,11 @@ def invocation(modules: Sequence[str]) -> tuple[list[str], dict[str, str]]:
 class NodeProgram:
     """A running program, which must end with its input. The methods raise RuntimeError and the engine's errors."""
 
-    def __init__(self, node: Node, pid: int, modules: Sequence[str]) -> None:
+    def __init__(self, node: Node, pid: int | None, modules: Sequence[str]) -> None:
+        """It runs in the network of the process `pid`, or else in that of the node."""
         self._node = node
         arguments, variables = invocation(modules)
-        command = ["nsenter", f"--net=/proc/{pid}/ns/net", "python3", *arguments]
+        command = [*(() if pid is None else ("nsenter", f"--net=/proc/{pid}/ns/net")), "python3", *arguments]
         api = node.container.client.api
         run = api.exec_create(node.container.id, command, environment=variables, stdin=True)
         stream = api.exec_start(run["Id"], socket=True)
@@ -61,6 +66,12 @@ class NodeProgram:
             if output.endswith(b"\n"):
                 return output
         raise RuntimeError(f"the probe on {self._node.name} ended: {failure_line(errors)}")
+
+    def is_silent(self) -> bool:
+        """Whether nothing has arrived since the last line, not even the end of the connection."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._connection, selectors.EVENT_READ)
+            return not selector.select(0)
 
     def close(self) -> None:
         self._cleanup.close()

@@ -205,7 +205,7 @@ class StackImages:
         arguments = [STORAGE, FIRST_STORAGE, *sorted(set(ids.values()))]
 
         def adopt(node: Node) -> bool:
-            own_ids = json.loads(node.read_command([*program, "adopt", *arguments]).splitlines()[-1])
+            own_ids = json.loads(node.run_command([*program, "adopt", *arguments]).splitlines()[-1])
             return all(tag_image(node.client, tag, own_ids[image_id]) for tag, image_id in ids.items())
 
         try:

@@ -60,8 +60,8 @@ class TaskContainer:
         return cls({**task, "Status": status}, node, pid)
 
     def ports(self) -> set[int]:
-        command = ["sh", "-c", f"cat /proc/{self.pid}/net/tcp /proc/{self.pid}/net/tcp6; echo end"]
-        return listening_ports(self.node.read_command(command))
+        command = ["sh", "-c", f"cat /proc/{self.pid}/net/tcp /proc/{self.pid}/net/tcp6; exit 0"]
+        return listening_ports(self.node.run_command(command))
 
     def in_network(self, *command: str) -> list[str]:
         return ["nsenter", "--target", str(self.pid), "--net", *command]
@@ -259,7 +259,8 @@ class SwarmCopy:
         # A client may connect as it starts, before the rules exist. Closing such a connection makes it open another.
         for name, container in self.containers.items():
             if addresses := " or ".join(f"dst {address}" for address in self._redirections_of(name)):
-                container.node.container.exec_run(container.in_network("ss", "--tcp", "--kill", addresses))
+                with contextlib.suppress(RuntimeError):  # not every kernel can
+                    container.node.run_command(container.in_network("ss", "--tcp", "--kill", addresses))
 
     def _redirections_of(self, name: str) -> dict[str, str]:
         return {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
@@ -278,9 +279,9 @@ class SwarmCopy:
         """Return the names of the services to whose copies another copy has connected."""
         addresses: set[str] = set()
         for container in self._running().values():
-            command = container.in_network("sh", "-c", f"nft list table ip {copy_specs.NFT_TABLE}; echo end")
+            command = container.in_network("nft", "list", "table", "ip", copy_specs.NFT_TABLE)
             with contextlib.suppress(*api_errors(RuntimeError)):
-                addresses |= copy_specs.reached_addresses(container.node.read_command(command))
+                addresses |= copy_specs.reached_addresses(container.node.run_command(command))
         # New rules begin to count again.
         self._reached |= {name for name, own in self._redirected.items() if not addresses.isdisjoint(own.values())}
         return self._reached

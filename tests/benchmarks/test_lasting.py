@@ -131,7 +131,7 @@ def fill_events(swarm: Cluster, service: Service) -> None:
 
 def read_metrics(node: Node) -> dict[str, int]:
     """The node's current metrics."""
-    return dict(zip(METRICS, map(int, node.read_command(["sh", "-c", _SAMPLE_SCRIPT]).split()), strict=True))
+    return dict(zip(METRICS, map(int, node.run_command(["sh", "-c", _SAMPLE_SCRIPT]).split()), strict=True))
 
 
 def redeploy(swarm: Cluster) -> None:

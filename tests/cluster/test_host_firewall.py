@@ -84,7 +84,7 @@ def database(swarm: Cluster) -> Iterator[socket.socket]:
 
 
 def run_in_node(swarm: Cluster, source: str, address: tuple[str, int], *prefix: str) -> str:
-    return swarm.nodes[0].read_command([*prefix, "/usr/bin/python3", "-ISBc", source, *map(str, address)]).strip()
+    return swarm.nodes[0].run_command([*prefix, "/usr/bin/python3", "-ISBc", source, *map(str, address)]).strip()
 
 
 def run_in_task(swarm: Cluster, service: Service, source: str, address: tuple[str, int]) -> str:

@@ -35,4 +35,4 @@ def test_a_task_reaches_only_the_tasks_of_its_own_network(swarm: Cluster) -> Non
     for tasks in groups:
         pid = tasks[0]["Status"]["ContainerStatus"]["PID"]
         command = ["nsenter", "-t", str(pid), "-n", "python3", "-c", PRINT_REACHABLE, *addresses]
-        assert swarm.node_of(tasks[0]).read_command(command).split() == list(map(address_of, tasks))
+        assert swarm.node_of(tasks[0]).run_command(command).split() == list(map(address_of, tasks))

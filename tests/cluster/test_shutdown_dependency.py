@@ -140,7 +140,7 @@ def test_a_cut_handler_is_a_certain_fault_and_leaves_no_session(
     )
     (task,) = database.tasks()
     pid = task["Status"]["ContainerStatus"]["PID"]
-    sessions = swarm.node_of(task).read_command(["nsenter", "-t", str(pid), "-n", "ss", "-atn"])
+    sessions = swarm.node_of(task).run_command(["nsenter", "-t", str(pid), "-n", "ss", "-atn"])
     assert "ESTAB" not in sessions
 
 

@@ -72,7 +72,7 @@ def echo(swarm):
 
 
 def responses(node, kind, host, port=9000, inside=()):
-    return node.read_command([*inside, "python3", "-ISc", CLIENT, kind, host, str(port)]).split()
+    return node.run_command([*inside, "python3", "-ISc", CLIENT, kind, host, str(port)]).split()
 
 
 def wait_for_the_mesh(swarm, echo):
@@ -125,7 +125,7 @@ def test_other_nodes_cannot_reach_the_diagnostic_port(swarm):
     command = ["ss", "-Hltn", "sport", "=", "7947"]
     wait_until(lambda: node.run_command(command))
 
-    listening = node.read_command(command)
+    listening = node.run_command(command)
 
     assert [line.split()[3] for line in listening.splitlines()] == ["127.0.0.1:7947"]
 
@@ -156,4 +156,4 @@ def test_a_stand_in_that_hangs_makes_the_run_invalid(swarm, load):
 
 
 def balancer_of(node):
-    return node.read_command(["pgrep", "--parent", "1", "-f", "cluster.balancer"]).strip()
+    return node.run_command(["pgrep", "--parent", "1", "-f", "cluster.balancer"]).strip()

@@ -184,7 +184,7 @@ def share_written_files(cluster: StackCluster, plan: StackPlan, previous: StackP
         command = ["python3", "-ISc", program, str(old), str(new), f"/{_CHANGED_FILES}"]
         for node in _nodes_mounting(cluster, old):
             node.container.put_archive("/", listing.getvalue())
-            if databases := json.loads(node.read_command(command)):
+            if databases := json.loads(node.run_command(command)):
                 raise BadStack(
                     f"each version mounts its own checkout, so they cannot share {databases[0]}, which is a SQLite "
                     "database in WAL mode: move it to a volume"

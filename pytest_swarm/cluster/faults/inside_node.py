@@ -12,12 +12,11 @@ _FILLER = "filler"
 # The daemon's clock offset, in libfaketime's format. The entrypoint preloads the library if this file exists.
 _CLOCK_FILE = "/var/lib/swarm-clock"
 _CLOCK_LIBRARY = "libfaketime"
-# The last line tells a node without faults from output that was lost.
 _LIST_FAULTS = f"""
 nft list tables | grep -qx 'table {TABLE}' && echo 'network rules'
 [ -e "$1/{_FILLER}" ] && echo 'a full disk'
 grep -qs '[1-9]' {_CLOCK_FILE} && echo 'a skewed clock'
-echo end
+exit 0
 """
 
 
@@ -36,7 +35,7 @@ DOCKERD = Process("engine", ("-x", "dockerd"))
 
 def leftover_faults(node: Node, directory: str) -> list[str]:
     """Describe the faults inside a running node. `directory` holds the node's swarm state."""
-    return node.read_command(["sh", "-c", _LIST_FAULTS, "sh", directory]).splitlines()[:-1]
+    return node.run_command(["sh", "-c", _LIST_FAULTS, "sh", directory]).splitlines()
 
 
 def undo_leftover_faults(node: Node, directory: str) -> None:

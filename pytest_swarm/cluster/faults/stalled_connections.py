@@ -25,7 +25,7 @@ def stalled_connections(listing: str) -> list[tuple[str, str]]:
 
 def close_stalled_connections(node: Node) -> bool:
     """Return whether the node had any. They stay open on a kernel without CONFIG_INET_DIAG_DESTROY."""
-    listing = node.read_command(["ss", "-tno", f"sport = :{MANAGEMENT_PORT} or dport = :{MANAGEMENT_PORT}"])
+    listing = node.run_command(["ss", "-tno", f"sport = :{MANAGEMENT_PORT} or dport = :{MANAGEMENT_PORT}"])
     stalled = stalled_connections(listing)
     for local, remote in stalled:
         node.container.exec_run(["ss", "--tcp", "--kill", "src", local, "dst", remote])

@@ -40,7 +40,7 @@ def balanced_clients(swarm: Swarm, servers: Set[str]) -> dict[str, str]:
     for node in swarm.nodes:
         if isinstance(node, Node) and not node.is_down:
             with contextlib.suppress(*inspection_errors()):
-                origins |= origins_in(node.read_command(["sh", "-c", _BALANCERS]), servers)
+                origins |= origins_in(node.run_command(["sh", "-c", _BALANCERS]), servers)
     return origins
 
 

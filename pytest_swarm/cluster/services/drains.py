@@ -58,11 +58,11 @@ def _clients_of(service: ServiceAccess, task: ApiObject) -> list[str]:
     pid = lookup(task, "Status.ContainerStatus.PID")
     if not isinstance(node, Node) or node.is_down or not pid:
         return []
-    peers = client_addresses(node.read_command(["sh", "-c", SOCKET_TABLES, "sh", str(pid)]))
+    peers = client_addresses(node.run_command(["sh", "-c", SOCKET_TABLES, "sh", str(pid)]))
     names = {found["ID"]: found["Spec"]["Name"] for found in cluster.api.services()}
     owners = _owners_by_address(cluster.api.tasks(), names)
     live_nodes = [node for node in cluster.nodes if isinstance(node, Node) and not node.is_down]
-    conntrack = "\n".join(node.read_command(["sh", "-c", _OPEN_CONNECTIONS]) for node in live_nodes)
+    conntrack = "\n".join(node.run_command(["sh", "-c", _OPEN_CONNECTIONS]) for node in live_nodes)
     return name_clients(peers, conntrack, task_addresses(task), owners)
 
 

@@ -25,5 +25,5 @@ def run_script(cluster: SwarmAccess, task: ApiObject, script: str, *arguments: s
             if container is None:
                 return ""
             pid = node.client.api.inspect_container(container)["State"]["Pid"]
-        return node.read_command(["sh", "-c", script, "sh", str(pid), *arguments])
+        return node.run_command(["sh", "-c", script, "sh", str(pid), *arguments])
     return ""

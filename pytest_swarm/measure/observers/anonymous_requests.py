@@ -39,6 +39,6 @@ def request_anonymously(
     """Return nothing if the node cannot run the program. It follows no redirect."""
     with contextlib.suppress(*inspection_errors(), msgspec.DecodeError):
         enter = ["timeout", str(_SECONDS), "nsenter", "--net", "--target", str(pid_of(task))]
-        output = cluster.node_of(task).read_command([*enter, "python3", "-ISc", PROGRAM, str(port), host, *paths])
+        output = cluster.node_of(task).run_command([*enter, "python3", "-ISc", PROGRAM, str(port), host, *paths])
         return msgspec.json.decode(output, type=list[AnonymousResponse])
     return []

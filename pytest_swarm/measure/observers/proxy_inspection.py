@@ -57,7 +57,7 @@ def inspect_caller(swarm: Swarm, caller: WatchedService, banners: Sequence[str])
 def read_proxy(cluster: Cluster, task: ApiObject) -> ProxyProcess:
     """Read a task's proxy process and its configuration on the node. Raises the errors of `inspection_errors`."""
     source = Path(proxy_files.__file__).read_text("utf-8")
-    output = cluster.node_of(task).read_command(["python3", "-ISc", source, str(pid_of(task))])
+    output = cluster.node_of(task).run_command(["python3", "-ISc", source, str(pid_of(task))])
     return msgspec.json.decode(output, type=ProxyProcess)
 
 

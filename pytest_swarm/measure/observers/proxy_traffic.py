@@ -90,7 +90,7 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
     def sample() -> TrafficSample:
         moment = time.monotonic()
         counts = traffic.reader.counts()
-        tables = pool.map(lambda node: node.read_command(["conntrack", "-L", "-p", "tcp"]), nodes)
+        tables = pool.map(lambda node: node.run_command(["conntrack", "-L", "-p", "tcp"]), nodes)
         losses = sum(counts[name] for name in LOST_CLASSES)
         return TrafficSample(moment, counts[ANSWERED], losses, stale_connections("\n".join(tables), stale))
 

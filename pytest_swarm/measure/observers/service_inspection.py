@@ -185,7 +185,7 @@ def container_of(task: Mapping[str, Any]) -> str:
 def tracked_connections(cluster: Cluster, task: Mapping[str, Any]) -> list[str]:
     """Return the lines of the task's own conntrack table."""
     command = ["nsenter", "--net", "--target", str(pid_of(task)), "conntrack", "-L", "-p", "tcp"]
-    return cluster.node_of(task).read_command(command).splitlines()
+    return cluster.node_of(task).run_command(command).splitlines()
 
 
 def pid_of(task: Mapping[str, Any]) -> int:
@@ -222,4 +222,4 @@ def process_of(text: str) -> tuple[str, set[str]]:
 def read_proc(cluster: Cluster, task: Mapping[str, Any], *files: str, pid: int | None = None) -> str:
     """Read files from /proc on the task's node, by default those of the task's main process."""
     pid = pid or pid_of(task)
-    return cluster.node_of(task).read_command(["cat", *(f"/proc/{pid}/{file}" for file in files)])
+    return cluster.node_of(task).run_command(["cat", *(f"/proc/{pid}/{file}" for file in files)])

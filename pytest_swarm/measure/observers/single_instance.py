@@ -56,7 +56,7 @@ def observed_harm(swarm: Swarm, service: WatchedService, facts: ServiceFacts) ->
             processes = node.client.api.top(container_of(task), "-e -o pid,args")["Processes"] or ()
             commands += [command for _, command in processes]
             if facts.shares_data:
-                files = node.read_command(["sh", "-c", LOCKED_FILES, "sh", *(pid for pid, _ in processes)])
+                files = node.run_command(["sh", "-c", LOCKED_FILES, "sh", *(pid for pid, _ in processes)])
                 locked = _in_volumes(files.splitlines(), container["Mounts"])
     return harm_of_second_task(image_of(service.spec), facts.ports, commands, list(map(facts.redact, locked)))
 

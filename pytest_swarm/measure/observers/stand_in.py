@@ -18,8 +18,7 @@ from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock
 
 _MAX_LINES = 50_000
-# The last word shows that the output is complete, even if no line matches.
-_READ = f'cat {ENGINE_LOG}.1 {ENGINE_LOG} 2>/dev/null | grep -aE "$0" | tail -n {_MAX_LINES} | cut -c-140; echo end'
+_READ = f'cat {ENGINE_LOG}.1 {ENGINE_LOG} 2>/dev/null | grep -aE "$0" | tail -n {_MAX_LINES} | cut -c-140'
 _ENGINE_LINE = re.compile(r'^time="([^"]+)" level=\w+ msg="(.*)', re.MULTILINE)
 _SYNCHRONIZATION = re.compile(rf"^{APPLIED} ([0-9.]+) ([0-9.]+)$", re.MULTILINE)
 
@@ -56,6 +55,6 @@ def lags_in_log(log: str, period: tuple[float, float], faults: Sequence[float], 
 def _read_log(node: Node) -> str:
     """Return the relevant lines of the node's engine log, or "" if it cannot be read."""
     try:
-        return node.read_command(["sh", "-c", _READ, f"{DECISION}|{ENGINE_START}|^{APPLIED}"])
+        return node.run_command(["sh", "-c", _READ, f"{DECISION}|{ENGINE_START}|^{APPLIED}"])
     except inspection_errors():
         return ""

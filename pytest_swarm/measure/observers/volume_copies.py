@@ -48,5 +48,5 @@ def _copy_on(node: Node, volume: str, starts: Sequence[Transition]) -> VolumeCop
     if node.is_down:  # the volume is at least as old as its first task
         return VolumeCopy(node.name, tasks, starts[0].time, None)
     inspected = node.client.api.inspect_volume(volume)
-    content = node.read_command(["sh", "-c", _CHECKSUM, "sh", inspected["Mountpoint"]])
+    content = node.run_command(["sh", "-c", _CHECKSUM, "sh", inspected["Mountpoint"]])
     return VolumeCopy(node.name, tasks, parse_timestamp(inspected["CreatedAt"]), content)

@@ -59,7 +59,7 @@ def test_a_virtual_ip_reaches_all_tasks_after_an_update(
     assert len(running) == 3
     for task in running:
         pid = str(task["Status"]["ContainerStatus"]["PID"])
-        output = swarm.node_of(task).read_command(
+        output = swarm.node_of(task).run_command(
             ["nsenter", "-t", pid, "-n", "python3", "-c", _REQUEST_REPEATEDLY, url, str(REQUESTS)]
         )
         shares = Counter(output.split())

@@ -177,13 +177,13 @@ def test_incoming_packets_are_counted_while_the_load_ends(address: str, listens:
     task = {"ID": "a", "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
     commands: list[list[str]] = []
 
-    def read_command(command: list[str]) -> str:
+    def run_command(command: list[str]) -> str:
         if "tcp" in " ".join(command):
             return f"0: {address}:1F90 00000000:0000 0A"
         commands.append(command)
         return NET_DEV.format(bytes=0, packets=next(packets))
 
-    node = SimpleNamespace(read_command=read_command, is_down=False)
+    node = SimpleNamespace(run_command=run_command, is_down=False)
     cluster: Any = SimpleNamespace(network="net", node_of=lambda task: node)
     service: Any = SimpleNamespace(tasks=lambda: [task, {**task, "ID": "b", "DesiredState": "shutdown"}])
     counter = ArrivalCounter(cluster, service)

@@ -175,7 +175,7 @@ def test_a_load_that_ends_too_early_to_detect_stale_upstreams_has_a_caveat(
     monkeypatch.setattr("pytest_swarm.measure.observers.proxy_traffic._PAUSE_SECONDS", 0.0)
     run = behind_a_proxy(stage)
     run.cluster.engine.name = "orchestrator"
-    run.cluster.nodes[0].is_down, run.cluster.nodes[0].read_command = False, lambda command: ""
+    run.cluster.nodes[0].is_down, run.cluster.nodes[0].run_command = False, lambda command: ""
     ended = {"Status": {"State": "shutdown"}, "NetworksAttachments": [{"Addresses": ["10.0.1.5/24"]}]}
     run.service.tasks = lambda: [{"DesiredState": "shutdown", **ended}]
     stage.end("answered")

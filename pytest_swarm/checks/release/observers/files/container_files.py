@@ -84,7 +84,7 @@ def _added_in(container: WorkerContainer) -> list[str]:
         if _ANONYMOUS.fullmatch(mount.get("Name") or ""):
             overlays.append((mount["Source"], [], mount["Destination"]))
     program = Path(added_files.__file__).read_text("utf-8")
-    return list(json.loads(container.node.read_command(["python3", "-ISc", program, json.dumps(overlays)])))
+    return list(json.loads(container.node.run_command(["python3", "-ISc", program, json.dumps(overlays)])))
 
 
 def _is_within(path: str, folders: Collection[str]) -> bool:

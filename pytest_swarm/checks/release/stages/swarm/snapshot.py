@@ -29,7 +29,7 @@ TRACES = "/var/lib/swarm-traces"
 _OF_THE_SYSTEM = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lib/docker", TRACES)
 _SIZES = 'volume=$1; shift; df -B1 --output=avail "$volume" | tail -1; du -scB1 "$@" /dev/null 2>/dev/null | tail -1'
 _RESTORE = """if [ -d "$1" ]; then cp -aT --reflink=auto "$1" "$2"; elif [ -e "$1" ]; then cp -a "$1" "$2/file" &&
-printf "$2/file"; fi && echo"""
+printf "$2/file"; fi"""
 # A store may change or delete a file while it is copied. The second copy, of the paused store, corrects that.
 _FIRST_COPY = 'cp -aT --reflink=auto "$1" "$2" 2>/dev/null; true'
 _SECOND_COPY = """set -e; cp -auT --reflink=auto "$1" "$2"; [ -d "$1" ] || exit 0; cd "$2"
@@ -98,7 +98,7 @@ class Snapshot:
         # A bind mount that only the new version has.
         own = source if source.startswith("/") else ""
         path = self._copies.get((node.name, source), own)
-        return node.read_command(["sh", "-c", _RESTORE, "sh", path, folder]).strip() if path else ""
+        return node.run_command(["sh", "-c", _RESTORE, "sh", path, folder]) if path else ""
 
     def close(self) -> None:
         while self._nodes:
@@ -129,7 +129,7 @@ class Snapshot:
             folder = node.client.api.create_volume(self._name, labels=dict(STACK_LABELS))["Mountpoint"]
             own = [original for original in originals if original.node is node]
             self._copies |= {(node.name, original.key): f"{folder}/{number}" for number, original in enumerate(own)}
-            sizes = node.read_command(["sh", "-c", _SIZES, "sh", folder, *(original.path for original in own)])
+            sizes = node.run_command(["sh", "-c", _SIZES, "sh", folder, *(original.path for original in own)])
             free, used = map(int, sizes.split()[:2])
             size += used
             if free < (needed := _COPIES * size + _RESERVE_BYTES):

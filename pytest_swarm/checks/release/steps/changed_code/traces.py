@@ -45,7 +45,7 @@ def runtimes_in(containers: Iterable[WorkerContainer], runtimes: Iterable[str]) 
     """Return those of the runtimes that a process of the first container has loaded, whatever its command is."""
     for node, key, _ in containers:
         pids = [row[0] for row in node.client.api.top(key, "-e -o pid")["Processes"] or ()]
-        programs = node.read_command(["sh", "-c", _PROGRAMS, "sh", *pids])
+        programs = node.run_command(["sh", "-c", _PROGRAMS, "sh", *pids])
         return {runtime for runtime in runtimes if runtime in programs}
     return set()
 
@@ -98,7 +98,7 @@ class Traces:
         report = f"({SERVING_PYTHONS}); head -c {_MAX_REPORT_BYTES} report"
         script = f'cd "$1" && truncate -s {self.round} round && echo && ({report})'
         folders = self.folders.items()
-        self._texts = {name: node.read_command(["sh", "-c", script, "sh", path]) for name, (node, path) in folders}
+        self._texts = {name: node.run_command(["sh", "-c", script, "sh", path]) for name, (node, path) in folders}
         return HookReports(self._earlier | self._texts)
 
     def begin_again(self) -> None:

@@ -16,7 +16,6 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.measure.observers.service_inspection import inspected_stop, read_proc
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.copies import SwarmCopy, TaskContainer
 
 
@@ -46,8 +45,6 @@ def stop_copy(copy: SwarmCopy, name: str, grace: float) -> StoppedCopy:
     # One script, because short requests would end between two calls to the node.
     script = _stop_script(local, container.pid, ports, signal)
     output = container.node.run_command(["bash", "-c", script])
-    if not output:  # see `Node.read_command`
-        raise CopyFailed(f"the node did not report the stop of {name}")
     withdrawn, connections, signalled = map(float, output.split())
 
     def exit_code() -> Done[int] | NotYet:

@@ -117,6 +117,9 @@ class FakeNode(Node):
         containers = [{"Labels": {"com.docker.swarm.service.name": name}} for name in self.services]
         return SimpleNamespace(api=SimpleNamespace(containers=lambda filters: containers))
 
+    def run_command(self, command: list[str]) -> str:
+        return self.container.exec_run(command)[1].decode()
+
     def answers(self) -> Done[None] | NotYet:
         return Done(None)
 

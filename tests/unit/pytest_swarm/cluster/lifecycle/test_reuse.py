@@ -159,6 +159,7 @@ def test_a_node_that_a_killed_session_broke_is_recovered(
         exec_run=execute,
     )
     monkeypatch.setattr(reuse, "prepare_node", lambda node, *_: steps.append("responds"))
+    monkeypatch.setattr(Node, "run_command", lambda _, command: execute(command)[1].decode())
     engine: Any = SimpleNamespace(state_directory="/state")
 
     revive(Node("n1", container, "10.0.0.1", Path()), engine, threading.Event())

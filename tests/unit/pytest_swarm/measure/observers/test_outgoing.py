@@ -34,7 +34,7 @@ def test_only_an_attempt_to_reach_a_stopped_task_counts(
         stops={"old": TaskFacts(addresses=frozenset({"10.0.1.2"}))},
     )
     running = {"DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
-    node = SimpleNamespace(read_command=lambda command: ATTEMPT.format(expires_in, address))
+    node = SimpleNamespace(run_command=lambda command: ATTEMPT.format(expires_in, address))
     swarm: Any = SimpleNamespace(network="net", node_of=lambda task: node)
 
     found = list(stale_addresses("web", read_outgoing(swarm, [running], Unobserved()), backend))

@@ -105,7 +105,7 @@ class Load:
             reader=SimpleNamespace(counts=lambda: Counter(answered=int(rate * min(self.now, seconds)))),
             has_ended=lambda: self.now >= seconds,
         )
-        node = SimpleNamespace(is_down=False, read_command=lambda command: conntrack_output(self.now))
+        node = SimpleNamespace(is_down=False, run_command=lambda command: conntrack_output(self.now))
         self.cluster: Any = SimpleNamespace(network="own", nodes=[node], engine=SimpleNamespace(name="orchestrator"))
         self.service: Any = SimpleNamespace(tasks=lambda: [task("10.0.1.5", "shutdown")])
         clock = SimpleNamespace(monotonic=lambda: self.now, sleep=self._sleep)

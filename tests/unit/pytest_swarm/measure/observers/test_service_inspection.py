@@ -78,7 +78,7 @@ def swarm_of(
             return "8 "
         return sockets if "net/tcp" in " ".join(command) else processes[int(command[-1].split("/")[2])]
 
-    node = SimpleNamespace(client=SimpleNamespace(api=container), read_command=read, is_down=False)
+    node = SimpleNamespace(client=SimpleNamespace(api=container), run_command=read, is_down=False)
     spec = {"Spec": {"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}}}
     service = SimpleNamespace(tasks=lambda: [TASK], published_ports=published, inspect=lambda: spec)
     return SimpleNamespace(network="net", nodes=(), node_of=lambda task: node), service

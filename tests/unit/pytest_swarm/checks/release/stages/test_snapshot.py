@@ -25,8 +25,6 @@ class Node:
     def run_command(self, command):
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout
 
-    read_command = run_command
-
 
 @pytest.fixture
 def store(tmp_path, monkeypatch):

@@ -22,7 +22,7 @@ def files_of(folder, volume=""):
         "GraphDriver": {"Data": {"UpperDir": f"{folder}/top", "LowerDir": f"{folder}/code:{folder}/base"}},
         "Mounts": [{"Name": volume, "Source": f"{folder}/volume", "Destination": "/uploads"}],
     }
-    node = Fake(client=Fake(api=Fake(inspect_container=lambda _: details)), read_command=run)
+    node = Fake(client=Fake(api=Fake(inspect_container=lambda _: details)), run_command=run)
     return ContainerFiles({"web": [Fake(id="1", node=node)]})
 
 
