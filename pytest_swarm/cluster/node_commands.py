@@ -7,13 +7,10 @@ import json
 import threading
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from pytest_swarm.cluster.node_program import NodeProgram
+from pytest_swarm.cluster.node_program import NodeContainer, NodeProgram
 from pytest_swarm.runtime.host.engine_client import TRANSFER_TIMEOUT_SECONDS
-
-if TYPE_CHECKING:
-    from pytest_swarm.cluster.node import Node
 
 _MODULES = ("pytest_swarm.cluster.command_server",)
 _MAX_IDLE_PROGRAMS = 4
@@ -30,7 +27,7 @@ class _Idle(NamedTuple):
 class NodeCommands:
     """Each concurrent command has a program of its own. The caller closes them."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeContainer) -> None:
         self._node = node
         self._idle: list[_Idle] = []
         self._lock = threading.Lock()

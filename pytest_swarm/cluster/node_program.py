@@ -7,13 +7,10 @@ import importlib.resources
 import json
 import selectors
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from pytest_swarm.runtime.host.frames import STDOUT, read_frames
 from pytest_swarm.runtime.one_line import failure_line
-
-if TYPE_CHECKING:
-    from pytest_swarm.cluster.node import Node
 
 _LOADER = """\
 import json, os, sys, types
@@ -22,6 +19,11 @@ for name, source in json.loads(os.environ["MODULES"]):
     exec(source, vars(module))
 module.main()
 """
+
+
+class NodeContainer(Protocol):
+    name: str
+    container: Any
 
 
 def invocation(modules: Sequence[str]) -> tuple[list[str], dict[str, str]]:
@@ -36,7 +38,7 @@ def invocation(modules: Sequence[str]) -> tuple[list[str], dict[str, str]]:
 class NodeProgram:
     """A running program, which must end with its input. The methods raise RuntimeError and the engine's errors."""
 
-    def __init__(self, node: Node, pid: int | None, modules: Sequence[str]) -> None:
+    def __init__(self, node: NodeContainer, pid: int | None, modules: Sequence[str]) -> None:
         """It runs in the network of the process `pid`, or else in that of the node."""
         self._node = node
         arguments, variables = invocation(modules)

@@ -83,7 +83,7 @@ def test_whether_a_port_expects_tls(
     monkeypatch: pytest.MonkeyPatch, plain: int, encrypted: int, spoken: tuple[str, int]
 ) -> None:
     statuses = {"http": plain, "https": encrypted}
-    monkeypatch.setattr(prober, "request_status", lambda address, port, path, scheme, host: statuses[scheme])
+    monkeypatch.setattr(prober, "request_status", lambda address, port, path, scheme, *_: statuses[scheme])
 
     assert prober.scheme_of("127.0.0.1", 443, "/") == spoken
 
@@ -113,7 +113,7 @@ def discover(swarm: Any, entrance: Any, keywords: dict[str, Any], port: int | No
 
 def swarm_responding(monkeypatch: pytest.MonkeyPatch, responses: Any) -> Any:
     """A swarm whose ports return these responses."""
-    monkeypatch.setattr(prober, "probe", lambda ports, **_: {port: responses[port] for port in ports})
+    monkeypatch.setattr(prober, "probe", lambda _, ports, *__: {port: responses[port] for port in ports})
     return SimpleNamespace(nodes=[SimpleNamespace(address="127.0.0.1")], network=None)
 
 
