@@ -12,6 +12,7 @@ import functools
 import itertools
 import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -42,6 +43,7 @@ _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
 _REMOVAL_SECONDS = 90.0
+_ROUTES_SECONDS = 3.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -240,11 +242,24 @@ class SwarmCopy:
             upstream = upstream_at(host, port, self._workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)
+            if self._redirected and not self.reached_services():
+                self._await_routes(version, probe)
         except DeadlineExceeded as error:
             raise _StartTooSlow(one_line(error)) from None
         except api_errors(RuntimeError) as error:
             raise CopyFailed(one_line(error)) from None
         return version
+
+    def _await_routes(self, version: Version, probe: Probe) -> None:
+        """A proxy such as Traefik listens before it has read its routes, and meanwhile returns 404 by itself."""
+
+        def has_route() -> Done[None] | NotYet:
+            is_routed = version.send(probe.request).status != HTTPStatus.NOT_FOUND or self.reached_services()
+            return Done(None) if is_routed else NotYet("it returns 404")
+
+        seconds = _ROUTES_SECONDS * self._cluster.limit_factor
+        with contextlib.suppress(DeadlineExceeded):  # it may never have one for the probe
+            wait_until(has_route, what=f"the routes of {self._entrance.name}", timeout=seconds, interval=_POLL_SECONDS)
 
     def _steer(self) -> None:
         """Redirect the copies' connections from the real services to each other."""
