@@ -1,4 +1,4 @@
-"""Compares a loss of rows with what a release of the old version over itself deletes, in a twin."""
+"""Compares a loss of rows with what a twin loses, in a release of the old version over itself or of the new one."""
 
 from __future__ import annotations
 
@@ -6,12 +6,15 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import VanishedRows
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.lost_values import lost_values
 from pytest_swarm.checks.schema.probes import read_values
 from pytest_swarm.checks.schema.row_counts import Count, Counts
-from pytest_swarm.checks.schema.row_history import Reading, as_audit, vanished_rows
+from pytest_swarm.checks.schema.row_history import FEW_ROWS, Reading, as_audit, vanished_rows
 from pytest_swarm.stack.database.container_access import Container
 from pytest_swarm.stack.database.schemas import Schemas
+
+_Step = tuple[Mapping[str, Counts], Mapping[str, Counts]]
 
 
 class Rerelease(NamedTuple):
@@ -25,6 +28,11 @@ class Rerelease(NamedTuple):
     migrated: Mapping[str, Counts]
     restarted: Mapping[str, Counts]
 
+    @property
+    def steps(self) -> list[_Step]:
+        """The readings around its start, its migration and its restart."""
+        return [(self.unstarted, self.started), (self.aged, self.migrated), (self.migrated, self.restarted)]
+
 
 def counts_in(containers: Iterable[Container], confidential: Collection[str]) -> dict[str, Counts]:
     """Find the databases in these containers, and read their rows."""
@@ -35,13 +43,9 @@ def counts_in(containers: Iterable[Container], confidential: Collection[str]) ->
 
 def is_housekeeping(loss: VanishedRows, readings: Sequence[Reading], control: Rerelease) -> bool:
     """Whether the old version deletes from that table too, and the release has kept the rows that this one keeps."""
-    unstarted, started, aged, migrated, restarted = (each.get(loss.service, {}) for each in control)
-    steps = [
-        (before, after) for before, after in ((unstarted, started), (aged, migrated), (migrated, restarted)) if after
-    ]
-    of_control = [as_audit(loss.service, each, loss.step) for step in steps for each in lost_values(*step)]
+    restarted = control.restarted.get(loss.service, {})
     name = loss.database, loss.table
-    if not (name in restarted and any(is_like(each, loss) for each in of_control)):
+    if not (name in restarted and _recurs(loss, control.steps)):
         return False
     keys = _untouched(readings[0].counts.get(name), restarted[name])
     narrowed = [
@@ -49,6 +53,23 @@ def is_housekeeping(loss: VanishedRows, readings: Sequence[Reading], control: Re
         for each in readings
     ]
     return not any(is_like(each, loss) for each in vanished_rows(loss.service, narrowed))
+
+
+def may_be_of_users(loss: VanishedRows, control: Rerelease) -> bool:
+    """Whether the load's users may have deleted the rows. A steady time misses those that live only for a moment."""
+    is_few = not loss.column and loss.rows < FEW_ROWS and loss.step is not State.ROLLBACK
+    return is_few and not _recurs(loss, control.steps)
+
+
+def is_kept(loss: VanishedRows, before: Mapping[str, Counts], after: Mapping[str, Counts]) -> bool:
+    """Whether both readings have that table, and it has lost no row between them."""
+    is_read = all((loss.database, loss.table) in reading.get(loss.service, {}) for reading in (before, after))
+    return is_read and not _recurs(loss, [(before, after)])
+
+
+def _recurs(loss: VanishedRows, steps: Iterable[_Step]) -> bool:
+    pairs = [(before.get(loss.service, {}), after[loss.service]) for before, after in steps if after.get(loss.service)]
+    return any(is_like(as_audit(loss.service, each, loss.step), loss) for pair in pairs for each in lost_values(*pair))
 
 
 def is_like(one: VanishedRows, other: VanishedRows) -> bool:

@@ -19,7 +19,7 @@ from pytest_swarm.checks.schema.row_counts import Count, Counts, Rows, TableName
 from pytest_swarm.checks.schema.row_matches import are_comparable
 from pytest_swarm.stack.database.catalog import name_of
 
-_FEW_ROWS = 10
+FEW_ROWS = 10
 """A table of schema versions, or of running workers, exchanges fewer rows than this in every release."""
 _FEW_VALUES = 3
 _USUAL_FACTOR = 3
@@ -51,7 +51,7 @@ def vanished_rows(service: str, readings: Sequence[Reading]) -> Iterator[Vanishe
             subject = loss.name, loss.column
             gone = counted.get(subject, 0)
             # The new version may empty a table just after the update has ended.
-            is_late_wipe = not usual[subject] and gone >= max(_FEW_ROWS, loss.had / 2)
+            is_late_wipe = not usual[subject] and gone >= max(FEW_ROWS, loss.had / 2)
             if step is not None and (after.step or is_late_wipe):
                 suspects.append((loss._replace(gone=gone), step))
                 del changed[subject]
@@ -101,7 +101,7 @@ def _is_unusual(loss: DataLoss, step: State, usual: int) -> bool:
         return False  # an update takes so long that the load may edit every row
     else:
         is_routine = True
-    return loss.gone >= (max(_FEW_ROWS, _USUAL_FACTOR * usual) if is_routine else 1)
+    return loss.gone >= (max(FEW_ROWS, _USUAL_FACTOR * usual) if is_routine else 1)
 
 
 def _undoes_the_release(loss: DataLoss, step: State, original: Counts) -> bool:

@@ -53,7 +53,9 @@ class DatabaseWatch:
         self._unwatched: dict[str, str] = {}
         self._given_up: dict[str, str] = {}
         self.housekeeping: list[VanishedRows] = []
-        """The losses that a control has excused."""
+        """The losses that a release of the old version has too."""
+        self.of_users: list[VanishedRows] = []
+        """Those that the release does not have without the load's users."""
 
     @contextlib.contextmanager
     def watching_migration(self, step: State = State.MIGRATION) -> Iterator[None]:
@@ -141,13 +143,12 @@ class DatabaseWatch:
             if any(now.lacks_row_of(reading.counts.get(name, now)) for reading in readings)
         }
 
-    def may_be_housekeeping(self) -> bool:
-        """Whether a step has lost data without dropping its table or column, which the old version would not do."""
-        return any(not each.is_dropped for each in self._vanished())
+    def deletions(self) -> list[VanishedRows]:
+        """Return the losses whose table or column still exists. Only those may have another cause than the release."""
+        return [each for each in self._vanished() if not each.is_dropped]
 
     def housekeeping_in(self, control: Rerelease) -> list[VanishedRows]:
-        losses = (each for each in self._vanished() if not each.is_dropped)
-        return [each for each in losses if is_housekeeping(each, self._readings[each.service], control)]
+        return [each for each in self.deletions() if is_housekeeping(each, self._readings[each.service], control)]
 
     def compare(self) -> SchemaAudit | None:
         """Read the schemas again, and return what has changed since `read_before`; None without a database."""
@@ -221,7 +222,8 @@ class DatabaseWatch:
 
     def _vanished(self) -> tuple[VanishedRows, ...]:
         found = (rows for name, each in sorted(self._readings.items()) for rows in vanished_rows(name, each))
-        return tuple(rows for rows in found if not any(is_like(rows, excused) for excused in self.housekeeping))
+        excused = (*self.housekeeping, *self.of_users)
+        return tuple(rows for rows in found if not any(is_like(rows, each) for each in excused))
 
     def _locks(self) -> tuple[LockWait, ...]:
         return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))

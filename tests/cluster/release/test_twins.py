@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -10,14 +11,16 @@ import pytest
 from pytest_swarm import BudgetBroken
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.cluster.images.python_base import ensure_python_image
-from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.conditions import is_running, is_updating
 from tests.cluster.example_shop import commit, edit
+from tests.support.until import wait_until
 
 pytestmark = pytest.mark.timeout(900)
 OF_THE_FILE = {"POST /login", "GET /", "GET /projects/1", "POST /notes"}
-READ = (
-    "import sqlite3, sys; print(*(row[0] for row in sqlite3.connect('/data/site.db').execute(sys.argv[1])), sep='\\n')"
-)
+READ = """import sqlite3, sys
+for row in sqlite3.connect("/data/site.db", isolation_level=None).execute(sys.argv[1]):
+    print(row[0])"""
+DELETE = "DELETE FROM projects WHERE id = 3"
 PURGE = 'sql("DELETE FROM visits WHERE'
 
 
@@ -80,3 +83,28 @@ def test_a_purge_of_the_users_data_fails_although_the_old_version_has_it_too(swa
         stack.release()
 
     assert "then lacks its users' data" in run.result.audits.sweeps.limits[-1]
+
+
+def test_a_row_that_a_user_deletes_during_the_update_is_only_a_note(swarm, load, site):
+    stack = deploy_main(swarm, site)
+
+    def delete():
+        wait_until(lambda: is_updating(stack["web"].inspect()), timeout_s=300)
+        select(swarm, stack, DELETE)
+
+    with load(stack, locustfile="locustfile.py") as run, ThreadPoolExecutor() as threads:
+        deletion = threads.submit(delete)
+        stack.release()
+        deletion.result()
+
+    assert "projects went from 3 rows to 2 during the update, but a twin" in " ".join(run.result.audits.sweeps.limits)
+
+
+def test_a_row_that_the_start_of_the_new_version_deletes_fails_the_release(swarm, load, site):
+    edit(site / "app.py", PURGE, f'sql("{DELETE}")\n{PURGE}')
+    stack = deploy_main(swarm, site)
+
+    with pytest.raises(BudgetBroken, match="rows of projects"), load(stack, locustfile="locustfile.py") as run:
+        stack.release()
+
+    assert not any("unknown" in note for note in run.result.audits.sweeps.limits)

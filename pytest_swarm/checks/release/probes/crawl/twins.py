@@ -132,11 +132,10 @@ class Twins:
         """Start further servers on a twin's data. Those that are not `old` have the new version."""
         return self._stage.serve_beside(twin.site, self._blueprint(twin.state, old))
 
-    def restart(self, twin: Twin) -> SwarmSite:
-        """Stop the servers and the workers of an old twin, and start new tasks of them."""
-        return self._stage.serve_beside(
-            twin.site, self._blueprint(State.OLD, self._stack.release.changes), replaces=True
-        )
+    def restart(self, twin: Twin, state: State = State.OLD) -> SwarmSite:
+        """Stop the servers and the workers of an old twin, and start new tasks of the `old` or the `new` version."""
+        old = self._stack.release.changes if state is State.OLD else ()
+        return self._stage.serve_beside(twin.site, self._blueprint(state, old), replaces=True)
 
     def _deadline(self) -> float:
         return time.monotonic() + _START_PHASES * START_SECONDS * self._stack.cluster.limit_factor

@@ -103,8 +103,12 @@ class PrivateStack:
         self._deadline = time.monotonic() + self._seconds
         self._run(self._as_old(each) for each in self._release.migrations if each.name in self._specs)
 
-    def restart(self, copy_servers: CopyServers) -> SwarmCopy:
-        """Stop the servers and the workers as an update does, and start new ones."""
+    def migrate(self) -> None:
+        self._deadline = time.monotonic() + self._seconds
+        self._run(self._release.migrations)
+
+    def restart(self, copy_servers: CopyServers, specs: Mapping[str, Spec]) -> SwarmCopy:
+        """Stop the servers and the workers as an update does, and start new ones, which may have another version."""
         self._deadline = time.monotonic() + self._seconds
         for name, task in self.running_tasks():
             grace = lookup(self._specs[name], "TaskTemplate.ContainerSpec.StopGracePeriod") or 10**10
@@ -112,6 +116,7 @@ class PrivateStack:
                 container = task["Status"]["ContainerStatus"]["ContainerID"]
                 self._cluster.node_of(task).client.api.stop(container, min(grace // 10**9, _MAX_GRACE_SECONDS))
         self._close_services()
+        self._specs = self._completed(specs)
         self._helpers = CopiedServices(self._cluster, f"fresh{secrets.token_hex(3)}")
         return self._start_services(copy_servers)
 

@@ -95,7 +95,7 @@ class SwarmStage:
         assert site.data is not None
         copy = functools.partial(self._copy, blueprint)
         specs = self._specs(blueprint, self._release.services)
-        servers = site.data.restart(copy) if replaces else site.data.serve(copy, specs)
+        servers = site.data.restart(copy, specs) if replaces else site.data.serve(copy, specs)
         self._await(servers)
         return SwarmSite(servers, tasks=site.data.tasks())
 

@@ -1,12 +1,17 @@
-"""Excuses the rows that the old version's own migration, stop or start deletes too, unless its users miss them."""
+"""Excuses the rows that the old version's own migration, stop or start deletes too, unless its users miss them.
+
+It also excuses a few rows that the release does not delete without the load's users.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from pytest_swarm.analysis.audits.release.experiments import PartKind
+from pytest_swarm.analysis.audits.release.schema import VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.errors import sweep_errors
@@ -14,7 +19,7 @@ from pytest_swarm.checks.release.probes.crawl.differences import changed_respons
 from pytest_swarm.checks.release.probes.crawl.twins import Twin
 from pytest_swarm.checks.release.stages.swarm.private_stack import PrivateStack
 from pytest_swarm.checks.release.steps.step import LaterStep
-from pytest_swarm.checks.schema.housekeeping import Rerelease, counts_in
+from pytest_swarm.checks.schema.housekeeping import Rerelease, counts_in, is_kept, may_be_of_users
 from pytest_swarm.checks.schema.row_counts import Counts
 from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.runtime.one_line import one_line
@@ -25,6 +30,8 @@ from swarm_loadgen.sweep.messages import Offer, Order, Result
 
 _AGEING_SECONDS = 15.0
 """How long the old version runs first, so that its workers register, and short-lived rows expire."""
+_START_SECONDS = 10.0
+"""How long the new version runs, because a worker may delete rows only once it has booted."""
 
 
 class HousekeepingStep(LaterStep):
@@ -32,7 +39,7 @@ class HousekeepingStep(LaterStep):
 
     def run(self) -> None:
         watch = self._stack.schema.watch
-        if not (watch and watch.may_be_housekeeping()):
+        if not (watch and watch.deletions()):
             return
         progress = self._stack.cluster.progress
         progress("rows are gone: releasing the old version over itself, in a twin")
@@ -46,7 +53,12 @@ class HousekeepingStep(LaterStep):
             self._note = f"whether the old version deletes the lost rows too is unknown: {one_line(error)}"
 
     def amend(self, audit: SweepAudit) -> SweepAudit:
-        return replace(audit, limits=(*audit.limits, self._note)) if self._note else audit
+        watch = self._stack.schema.watch
+        notes = [
+            f"{each} during the {each.step}, but a twin without the load's users lost none"
+            for each in (watch.of_users if watch else ())
+        ]
+        return replace(audit, limits=(*audit.limits, *notes, *filter(None, [self._note])))
 
     def _control(self, watch: DatabaseWatch) -> None:
         unstarted: dict[str, Counts] = {}
@@ -65,13 +77,31 @@ class HousekeepingStep(LaterStep):
             data.migrate_again()
             migrated = self._read(data)
             target = self._swept.twins.restart(twin).address
-            housekeeping = watch.housekeeping_in(Rerelease(unstarted, started, aged, migrated, self._read(data)))
+            control = Rerelease(unstarted, started, aged, migrated, self._read(data))
+            housekeeping = watch.housekeeping_in(control)
             after = twin.crawl(Order(plan=plan, target=target, keeps_bodies=True))
             missed = _changed(before, after, earlier) if housekeeping else set()
             if missed and (missed := missed & self._missed_again(twin, target, before, after)):
                 self._note = f"the old version deletes such rows too, but {min(missed)} then lacks its users' data"
             else:
                 watch.housekeeping += housekeeping
+            doubtful = [each for each in watch.deletions() if may_be_of_users(each, control)]
+            watch.of_users += self._kept_in_release(twin, doubtful)
+
+    def _kept_in_release(self, twin: Twin, losses: Sequence[VanishedRows]) -> list[VanishedRows]:
+        """Release the new version in the twin, and return the losses that do not recur. Its stores stay as they are."""
+        stores = {part.name for part in self._swept.twins.parts if part.kind is PartKind.STORE}
+        losses = [each for each in losses if each.service not in stores & self._release.changes.keys()]
+        if not losses:
+            return []
+        data = twin.site.data
+        assert data is not None
+        before = self._read(data)
+        data.migrate()
+        self._swept.twins.restart(twin, State.NEW)
+        time.sleep(_START_SECONDS * self._stack.cluster.limit_factor)
+        after = self._read(data)
+        return [each for each in losses if is_kept(each, before, after)]
 
     def _missed_again(self, twin: Twin, target: str, first_before: Result, first_after: Result) -> set[str]:
         """Repeat that with new users, at once. A record may just have expired, and a page may differ at each start."""

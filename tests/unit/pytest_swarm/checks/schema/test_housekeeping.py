@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.schema.housekeeping import Rerelease, is_housekeeping
+from pytest_swarm.checks.schema.housekeeping import Rerelease, is_housekeeping, is_kept, may_be_of_users
 from pytest_swarm.checks.schema.row_counts import Count
 from pytest_swarm.checks.schema.row_history import Reading, vanished_rows
 
@@ -44,3 +44,23 @@ def test_rows_that_the_old_version_deletes_too_are_excused_but_no_others_of_thei
 )
 def test_a_control_whose_release_shows_no_loss_excuses_nothing(control):
     assert not is_excused(PURGED, *control)
+
+
+def is_of_users(gone, *, step=State.UPDATE, restarted=ALL, released=ALL):
+    """The stack loses rows. The twin has `restarted` after the old version's release, and then `released`."""
+    (loss,) = vanished_rows("db", [Reading(ALL)] * 2 + [Reading(sessions(VALID[gone:], EXPIRED), step)])
+    control = Rerelease(*({"db": counts} for counts in (ALL, ALL, ALL, ALL, restarted)))
+    return may_be_of_users(loss, control) and is_kept(loss, control.restarted, {"db": released})
+
+
+@pytest.mark.parametrize("step", [State.MIGRATION, State.UPDATE])
+def test_a_few_rows_that_a_release_without_users_keeps_were_deleted_by_those(step):
+    assert is_of_users(9, step=step)
+    assert not is_of_users(10, step=step)
+
+
+def test_a_few_rows_count_unless_the_twin_shows_that_the_step_keeps_them():
+    assert not is_of_users(1, released=sessions(VALID[1:], EXPIRED))
+    assert not is_of_users(1, restarted=PURGED, released=PURGED)
+    assert not is_of_users(1, released={})
+    assert not is_of_users(1, step=State.ROLLBACK)

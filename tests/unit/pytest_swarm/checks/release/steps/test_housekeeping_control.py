@@ -6,10 +6,13 @@ from types import SimpleNamespace as Fake
 
 import pytest
 
+from pytest_swarm.analysis.audits.release.schema import VanishedRows
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.steps.housekeeping import step
 from pytest_swarm.runtime.progress import Progress
 from tests.unit.pytest_swarm.checks.release.scripted_twins import ScriptedTwins, links_to
+
+WIPE = VanishedRows(service="db", database="shop", table="sessions", before=50, after=0)
 
 
 class RestartingTwins(ScriptedTwins):
@@ -34,12 +37,14 @@ def control(monkeypatch):
         site = Fake(patch=monkeypatch, app=app, on_start=on_start, data={"notes": [], "starts": 0})
         site.advance = lambda *_: next(times)
         site.twin_failure = lambda *_: twin_failure
+        site.parts = ()
         site.read_logs = site.write_line = lambda *_: None
         twins = RestartingTwins(site)
         twins.prepare()
-        watch = Fake(housekeeping=[], may_be_housekeeping=lambda: True, housekeeping_in=lambda _: ["rows"])
+        watch = Fake(housekeeping=[], of_users=[], deletions=lambda: [WIPE], housekeeping_in=lambda _: ["rows"])
         cluster = Fake(progress=Progress(None), limit_factor=1, confidential=set())
-        stack = Fake(schema=Fake(watch=watch), cluster=cluster, release=Fake(added={}), why_untested=lambda _: None)
+        stack = Fake(schema=Fake(watch=watch), cluster=cluster, why_untested=lambda _: None)
+        stack.release = Fake(added={}, changes={})
         stack.load = Fake(workload=Fake(crawl=True))
         swept = Fake(stack=stack, stage=None, twins=twins, probes=Fake(tasks=Fake(files=None)), end_load=lambda: None)
         housekeeping = step.HousekeepingStep(swept)
