@@ -5,10 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import http.server
-import json
 import socket
-import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -52,18 +49,14 @@ def banner() -> Iterator[int]:
 
 @pytest.mark.integration
 def test_the_port_that_speaks_http_is_found() -> None:
-    """The probe runs in a container that has only Python."""
+    """The node's address is not reachable from here, but each of its ports is forwarded."""
     with banner() as ssh, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page) as web:
         threading.Thread(target=web.serve_forever, args=(0.01,), daemon=True).start()
-        query = {"addresses": ["127.0.0.1"], "ports": [ssh, web.server_port], "path": "/shop", "seconds": 5}
-        source = prober.__file__
-        printed = subprocess.run(
-            [sys.executable, "-S", source, json.dumps(query)], capture_output=True, check=True, timeout=60
-        ).stdout
+        forwarded = {22: ssh, 80: web.server_port}
+        found = prober.probe(["192.0.2.1"], [22, 80], "/shop", 5, way=lambda _, port: ("127.0.0.1", forwarded[port]))
         web.shutdown()
 
-    assert printed.endswith(b"\n")
-    assert json.loads(printed) == [[ssh, ["", 0]], [web.server_port, ["http", 200]]]
+    assert found == {22: ("", 0), 80: ("http", 200)}
 
 
 @pytest.mark.parametrize(

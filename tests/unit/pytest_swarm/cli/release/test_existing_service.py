@@ -94,7 +94,7 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
         raise LoadFailed("this test has no load")
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(probe, "probe", lambda ports, **_: dict.fromkeys(ports, ("http", 200)))
+    monkeypatch.setattr(probe, "probe", lambda _, ports, *__: dict.fromkeys(ports, ("http", 200)))
     monkeypatch.setattr(ServiceTarget, "start", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "abort", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "finish", finish)
