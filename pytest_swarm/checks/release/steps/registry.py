@@ -10,12 +10,11 @@ from pytest_swarm.checks.release.steps.mixes.step import MixesStep
 from pytest_swarm.checks.release.steps.rehearsal.step import RehearsalStep
 from pytest_swarm.checks.release.steps.step import LaterStep
 from pytest_swarm.checks.release.steps.witness.step import WitnessStep
-from pytest_swarm.checks.release.steps.worker_stops.step import ServerStopsStep, WorkerStopsStep
+from pytest_swarm.checks.release.steps.worker_stops.step import WorkerStopsStep
 
 STEPS: tuple[type[LaterStep], ...] = (
     MixesStep,  # first, because it leaves a state untested that the release never reached
     WorkerStopsStep,  # it completes the ledger, so the jobs of later steps are not judged
-    ServerStopsStep,  # it mostly waits, so the twins start meanwhile
     CrawlStep,  # before the tracer, which repeats its requests
     HousekeepingStep,
     WitnessStep,

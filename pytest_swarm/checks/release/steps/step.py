@@ -52,9 +52,6 @@ class SweptRelease(Protocol):
     def attempt(self, *states: State) -> contextlib.AbstractContextManager[None]:
         """Leave these states untested if the block raises what `sweep_errors` lists."""
 
-    def await_preparations(self) -> None:
-        """Wait until the next step's preparation no longer uses the CPU. Call it before anything is timed."""
-
     def reason_of(self, error: Exception) -> str:
         """Return why something was left out. If one of our own limits is the reason, the run cannot pass."""
 
@@ -77,9 +74,6 @@ class LaterStep(SweepMember, abc.ABC):
 
     def prepare(self) -> None:
         """Start what takes time, while the step before this one runs."""
-
-    def await_preparation(self) -> None:
-        """Wait for what `prepare` has started."""
 
     @abc.abstractmethod
     def run(self) -> None: ...

@@ -175,10 +175,6 @@ class ReleaseSweeps:
                 self._interruption = self._interruption or one_line(error)
             self._table.extend(gap(state, Subject(Aspect.STATE), self.reason_of(error)) for state in states)
 
-    def await_preparations(self) -> None:
-        for step in self._steps:
-            step.await_preparation()
-
     def reason_of(self, error: Exception) -> str:
         if isinstance(error, LIMIT_ERRORS):
             self._files.reached_limits.append(one_line(error))

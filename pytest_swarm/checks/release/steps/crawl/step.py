@@ -54,8 +54,6 @@ class CrawlStep(LaterStep):
         self._table = swept.stack.table
         self._logs = swept.stack.observer(StackLogs)
         self._mixes: list[Scene] = []
-        self._starts: dict[State, Future[Twin]] = {}
-        self._running: dict[State, contextlib.ExitStack] = {}
         self._crawls: Crawls | None = None
         self._visits: dict[tuple[State, int], _Visit] = {}
         """By the state and the number of each later crawl."""
@@ -65,24 +63,19 @@ class CrawlStep(LaterStep):
         self._cuts: list[str] = []
         self._interruption = ""
 
-    def prepare(self) -> None:
-        if states := self._states():
-            with contextlib.suppress(*sweep_errors()):  # `run` meets the error again
-                self._begin(states[0])
-
-    def await_preparation(self) -> None:
-        wait(self._starts.values())
-
     def run(self) -> None:
-        if not (states := self._states()):
+        states = [state for state in (State.NEW, State.MIGRATED) if self._was_swept(state)]
+        speaks_http = any(record.shape for step in self._files.new_control.steps for record in step.records)
+        if not (self._stack.load.workload.crawl and states and speaks_http):
             return
         self._mixes = self._plan_mixes() if State.NEW in states else []
         self._stack.cluster.progress("starting twins of the stack")
         with self._swept.timed("following the application's links in twins"):
             try:
-                with contextlib.closing(self):
-                    self._begin(states[0])
-                    self._crawl_each(states)
+                self._swept.end_load()
+                if obstacle := self._obstacle_to_copies(states[0]):
+                    raise CopyFailed(obstacle)
+                self._crawl_all(states)
             except sweep_errors() as error:
                 what = "the crawls did not end" if self._crawls else "no link was followed, and no form was sent"
                 reason = f"{what}: {one_line(error)}"
@@ -90,14 +83,6 @@ class CrawlStep(LaterStep):
                 self._cuts += [reason] if isinstance(error, LIMIT_ERRORS) else []
             if self._crawls:
                 self._judge(self._crawls)
-
-    def close(self) -> None:
-        """Remove the twins."""
-        self.await_preparation()
-        running = self._running
-        self._running = {}
-        for closed in _at_once(running, lambda state: running[state].close()).values():
-            closed.result()
 
     def amend(self, audit: SweepAudit) -> SweepAudit:
         audit = replace(audit, reached_limits=(*audit.reached_limits, *self._cuts))
@@ -113,12 +98,6 @@ class CrawlStep(LaterStep):
             changed_responses=self._changed,
         )
 
-    def _states(self) -> list[State]:
-        """Return those that get a twin, besides the control."""
-        speaks_http = any(record.shape for step in self._files.new_control.steps for record in step.records)
-        states = (State.NEW, State.MIGRATED) if self._stack.load.workload.crawl and speaks_http else ()
-        return list(filter(self._was_swept, states))
-
     def _was_swept(self, state: State) -> bool:
         return (state.is_mix or state in self._stack.timeline.reached) and not self._stack.why_untested(state)
 
@@ -131,22 +110,26 @@ class CrawlStep(LaterStep):
                 first.setdefault(scene.old_servers, scene)
         return list(first.values())
 
-    def _begin(self, first: State) -> None:
-        self._swept.end_load()
-        if obstacle := self._obstacle_to_copies(first):
-            raise CopyFailed(obstacle)
+    def _crawl_all(self, states: Sequence[State]) -> None:
         self._twins.prepare()
-        self._start(first)
-        self._start(State.OLD)
+        twins = {state: contextlib.ExitStack() for state in (State.OLD, *states)}
+        starts: dict[State, Future[Twin]] = {}
 
-    def _start(self, state: State) -> Future[Twin]:
-        if state not in self._starts:
-            running = self._running[state] = contextlib.ExitStack()
-            self._starts[state] = in_background(lambda: running.enter_context(self._twins.running(state)), "twin")
-        return self._starts[state]
+        def start(state: State) -> Future[Twin]:
+            if state not in starts:
+                starts[state] = in_background(lambda: twins[state].enter_context(self._twins.running(state)), "twin")
+            return starts[state]
 
-    def _crawl_each(self, states: Sequence[State]) -> None:
-        old = self._start(State.OLD).result()
+        try:
+            start(states[0])
+            self._crawl_each(states, start)
+        finally:
+            wait(starts.values())
+            for closed in _at_once(twins, lambda state: twins[state].close()).values():
+                closed.result()
+
+    def _crawl_each(self, states: Sequence[State], start: Callable[[State], Future[Twin]]) -> None:
+        old = start(State.OLD).result()
         first = old.crawl(Order(plan=self._files.leads, is_control=True, keeps_bodies=True))
         if not first.offered:
             raise CopyFailed("no request of the Locust tasks succeeds in a twin of the old version")
@@ -157,7 +140,7 @@ class CrawlStep(LaterStep):
         if not crawls.controls[0].routes - self._files.routes():  # only the new version may offer something
             states = states[:1]
             self._mixes = []
-        self._in_each(states, lambda state: self._follow(crawls, state, self._start(state).result()))
+        self._in_each(states, lambda state: self._follow(crawls, state, start(state).result()))
         # What works only once fails in a further crawl of the old version too.
         for number in range(1, max(crawls.suspects(), default=(0, 0))[0] + 1):
             crawls.add_control(number, old.crawl(Order(plan=[each.offer for each in first.generated])))
@@ -165,7 +148,7 @@ class CrawlStep(LaterStep):
         crawls.add_control(last, old.crawl(Order(is_control=True, destroys=True)))
         order = Order(plan=crawls.controls[last].plan, destroys=True)
         crawled = [state for state in states if crawls.first_of(state)]
-        self._in_each(crawled, lambda each: self._send(crawls, self._start(each).result(), Scene(each), last, order))
+        self._in_each(crawled, lambda state: self._send(crawls, start(state).result(), Scene(state), last, order))
 
     def _in_each(self, states: Sequence[State], action: Callable[[State], object]) -> None:
         for state, done in _at_once(states, action).items():

@@ -43,7 +43,7 @@ class ServerStops:
         """The changed ones. Callers come first."""
         return [name for name in self._stage.graph.reached_from(self._stage.entrance) if name in self._new]
 
-    def run(self, before_stop: Callable[[], None]) -> None:
+    def run(self) -> None:
         stack = self._stack
         sizes = stack.observer(TablesObserver).growth.control.values()
         if stack.timeline.is_rolled_back or not (any(before < after for before, after in sizes) and self._servers):
@@ -55,7 +55,6 @@ class ServerStops:
             if not effects.learn_of_servers(max((each.lag for each in observer.effects.known), default=0.0)):
                 return
             stack.cluster.progress(f"stopping {listed(self._servers)} just after a response")
-            before_stop()
             self._stop()
             stopped = clock.now()
 

@@ -1,4 +1,4 @@
-"""Chooses the workers and the servers whose stop is tested, and completes the ledger of the jobs."""
+"""Chooses the workers whose stop is tested, and completes the ledger of the jobs."""
 
 from __future__ import annotations
 
@@ -44,6 +44,10 @@ class WorkerStopsStep(LaterStep):
                 swept.end_load(awaits_recovery=False)
                 counter.conclude(self._set_up)
         background.jobs.end()
+        if not self._obstacle_to_stops():
+            with swept.attempt(), progress.durations.of("looking for writes after responses"):
+                swept.end_load()
+                ServerStops(self._stack, self._stage, self._files).run()
 
     @contextlib.contextmanager
     def _set_up(self, state: State) -> Iterator[Callable[[], None]]:
@@ -63,15 +67,6 @@ class WorkerStopsStep(LaterStep):
             running = list(site.workers.containers.values()) if site.workers else background.roles.containers()
             yield lambda: effects.cause_backlog(sweep, running)
             site.check()
-
-
-class ServerStopsStep(LaterStep):
-    def run(self) -> None:
-        swept = self._swept
-        if not self._obstacle_to_stops():
-            with swept.attempt(), self._stack.cluster.progress.durations.of("looking for writes after responses"):
-                swept.end_load()
-                ServerStops(self._stack, self._stage, self._files).run(swept.await_preparations)
 
 
 def _obstacle_to_stop(background: BackgroundWork, name: str) -> str | None:

@@ -386,7 +386,7 @@ class Site:
         replace(job_watch, "ReleaseTasks", lambda _: tasks)
         replace(stage, "await_removed_copies", self._await_removed_copies)
         replace(worker_stops, "stop_workers", self._stop_workers)
-        replace(worker_stops, "ServerStops", lambda *_: Fake(run=lambda before_stop: before_stop()))
+        replace(worker_stops, "ServerStops", lambda *_: Fake(run=nothing))
         replace(check, "has_local_network", lambda _: True)
         replace(background, "Brokers", lambda *_: brokers)
         replace(stage, "SwarmCopy", self._copy)

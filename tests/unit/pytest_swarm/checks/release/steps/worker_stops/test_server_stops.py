@@ -48,7 +48,7 @@ def stopped(shop, monkeypatch):
         monkeypatch.setattr(server_stops, "TableWatch", lambda *_: shop.tables)
         monkeypatch.setattr(job_effects, "pause", lambda _: None)  # the stack has no worker
         monkeypatch.setattr(server_stops, "stop_copy", stop_copy)
-        server_stops.ServerStops(stack, stage, files).run(lambda: None)
+        server_stops.ServerStops(stack, stage, files).run()
         jobs = JobsAudit(summary="").with_effects(observer.of_servers)
         sweeps = Fake(jobs=jobs, cells=stack.table.cells(State.WORKER_STOP))
         return list(EffectsExplainer().harms(Fake(audits=Fake(sweeps=sweeps)))), stops

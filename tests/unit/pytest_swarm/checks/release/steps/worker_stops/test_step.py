@@ -27,6 +27,7 @@ def stops_of(monkeypatch):
         swept.stack.observer = lambda _: background
         monkeypatch.setattr(WorkerStopsStep, "_obstacle_to_stops", lambda _: obstacle)
         monkeypatch.setattr(step, "stop_workers", stop)
+        monkeypatch.setattr(step, "ServerStops", mock.Mock())
         WorkerStopsStep(swept).run()
         return background.stops
 
