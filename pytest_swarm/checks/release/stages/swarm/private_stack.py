@@ -60,7 +60,10 @@ class PrivateStack:
         self._names = {service.name: name for name, service in release.services.items()}
         suffix = f"fresh{secrets.token_hex(3)}"
         empty = [source for part in data.fresh for source in data.stack.sources[part] if not self._has_old_data]
-        every_spec = [*self._specs.values(), *(each.spec for each in release.migrations)] if data.snapshot else []
+        # The other version may run on a twin's data too.
+        versions = (spec for change in release.changes.values() for spec in (change.old_spec, change.new_spec))
+        migrations = (each.spec for each in release.migrations)
+        every_spec = [*self._specs.values(), *versions, *migrations] if data.snapshot else []
         copied = [mount["Source"] for spec in every_spec for mount in mounts_of(spec) if is_copied(mount)]
         self._volumes = PrivateVolumes(cluster, suffix, empty, copied)
         self._stores = CopiedServices(cluster, suffix)
