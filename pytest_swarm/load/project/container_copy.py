@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -32,6 +33,8 @@ _USER_BASE = "/opt/packages"
 _CERTIFI = f"{GENERATOR_MOUNT}/certifi"
 """Shadows the pinned package, which is read-only, with this machine's CA bundle: a team may have added its own CA."""
 _CERTIFI_LINKS = {f"{_CERTIFI}/{name}": f"{LOCUST_MOUNT}/certifi/{name}" for name in ("__init__.py", "core.py")}
+_UPLOADING = threading.Lock()
+"""Loads that start together may need the same packages."""
 
 
 class ContainerCopy:
@@ -76,7 +79,8 @@ def install_packages(packages: SitePackages, container: Any) -> dict[str, str]:
     """Copy the packages to the cluster's volume, and return the links to them that the container needs."""
     links = dict(_CERTIFI_LINKS)
     if packages.files:
-        links[f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages"] = _upload(packages, container)
+        with _UPLOADING:
+            links[f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages"] = _upload(packages, container)
     return links
 
 
