@@ -12,7 +12,6 @@ import functools
 import itertools
 import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from http import HTTPStatus
 from typing import Any
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -30,6 +29,7 @@ from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_v
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
+from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.runtime.errors import LimitReached
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
@@ -242,7 +242,7 @@ class SwarmCopy:
             upstream = upstream_at(host, port, self._workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)
-            if self._redirected and not self.reached_services():
+            if self._redirected and self._entrance.name not in self._changed and not self.reached_services():
                 self._await_routes(version, probe)
         except DeadlineExceeded as error:
             raise _StartTooSlow(one_line(error)) from None
@@ -254,8 +254,8 @@ class SwarmCopy:
         """A proxy such as Traefik listens before it has read its routes, and meanwhile returns 404 by itself."""
 
         def has_route() -> Done[None] | NotYet:
-            is_routed = version.send(probe.request).status != HTTPStatus.NOT_FOUND or self.reached_services()
-            return Done(None) if is_routed else NotYet("it returns 404")
+            is_routed = version.send(probe.request).status not in (0, *NO_ROUTE) or self.reached_services()
+            return Done(None) if is_routed else NotYet("it has none")
 
         seconds = _ROUTES_SECONDS * self._cluster.limit_factor
         with contextlib.suppress(DeadlineExceeded):  # it may never have one for the probe
