@@ -222,8 +222,8 @@ class DatabaseWatch:
 
     def _vanished(self) -> tuple[VanishedRows, ...]:
         found = (rows for name, each in sorted(self._readings.items()) for rows in vanished_rows(name, each))
-        excused = (*self.housekeeping, *self.of_users)
-        return tuple(rows for rows in found if not any(is_like(rows, each) for each in excused))
+        found = (rows for rows in found if rows not in self.of_users)
+        return tuple(rows for rows in found if not any(is_like(rows, excused) for excused in self.housekeeping))
 
     def _locks(self) -> tuple[LockWait, ...]:
         return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))

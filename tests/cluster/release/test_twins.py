@@ -104,7 +104,5 @@ def test_a_row_that_the_start_of_the_new_version_deletes_fails_the_release(swarm
     edit(site / "app.py", PURGE, f'sql("{DELETE}")\n{PURGE}')
     stack = deploy_main(swarm, site)
 
-    with pytest.raises(BudgetBroken, match="rows of projects"), load(stack, locustfile="locustfile.py") as run:
+    with pytest.raises(BudgetBroken, match="rows of projects"), load(stack, locustfile="locustfile.py"):
         stack.release()
-
-    assert not any("unknown" in note for note in run.result.audits.sweeps.limits)

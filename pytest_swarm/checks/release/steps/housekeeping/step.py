@@ -5,6 +5,7 @@ It also excuses a few rows that the release does not delete without the load's u
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Mapping, Sequence
 
@@ -85,20 +86,25 @@ class HousekeepingStep(LaterStep):
                 self._note = f"the old version deletes such rows too, but {min(missed)} then lacks its users' data"
             else:
                 watch.housekeeping += housekeeping
-            doubtful = [each for each in watch.deletions() if may_be_of_users(each, control)]
-            watch.of_users += self._kept_in_release(twin, doubtful)
+            if doubtful := [each for each in watch.deletions() if may_be_of_users(each, control)]:
+                # If this fails, the losses stand.
+                with contextlib.suppress(*sweep_errors()):
+                    watch.of_users += self._kept_in_release(twin, doubtful, plan)
 
-    def _kept_in_release(self, twin: Twin, losses: Sequence[VanishedRows]) -> list[VanishedRows]:
-        """Release the new version in the twin, and return the losses that do not recur. Its stores stay as they are."""
-        stores = {part.name for part in self._swept.twins.parts if part.kind is PartKind.STORE}
-        losses = [each for each in losses if each.service not in stores & self._release.changes.keys()]
-        if not losses:
+    def _kept_in_release(self, twin: Twin, losses: Sequence[VanishedRows], plan: list[Offer]) -> list[VanishedRows]:
+        """Release the new version in the twin, and return the losses that do not recur."""
+        twins = self._swept.twins
+        stores = {part.name for part in twins.parts if part.kind is PartKind.STORE}
+        # The twin would neither replace a store nor add a service.
+        if self._release.added or not stores.isdisjoint(self._release.changes):
             return []
         data = twin.site.data
         assert data is not None
+        # A migration may delete only the rows that a task has repeated.
+        twin.crawl(Order(target=twins.restart(twin).address, signs_in=True))
         before = self._read(data)
         data.migrate()
-        self._swept.twins.restart(twin, State.NEW)
+        twin.crawl(Order(plan=plan, target=twins.restart(twin, State.NEW).address))
         time.sleep(_START_SECONDS * self._stack.cluster.limit_factor)
         after = self._read(data)
         return [each for each in losses if is_kept(each, before, after)]

@@ -1,11 +1,14 @@
 """Which losses the old version's own release excuses."""
 
+from unittest import mock
+
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.housekeeping import Rerelease, is_housekeeping, is_kept, may_be_of_users
 from pytest_swarm.checks.schema.row_counts import Count
 from pytest_swarm.checks.schema.row_history import Reading, vanished_rows
+from pytest_swarm.checks.schema.watch import DatabaseWatch
 
 VALID = range(100)
 EXPIRED = range(100, 150)
@@ -64,3 +67,15 @@ def test_a_few_rows_count_unless_the_twin_shows_that_the_step_keeps_them():
     assert not is_of_users(1, restarted=PURGED, released=PURGED)
     assert not is_of_users(1, released={})
     assert not is_of_users(1, step=State.ROLLBACK)
+
+
+def test_rows_of_users_do_not_excuse_another_loss_of_their_table():
+    watch = DatabaseWatch(mock.MagicMock())
+    fewer = sessions(VALID[1:], EXPIRED)
+    readings = [Reading(ALL), Reading(ALL), Reading(fewer, State.UPDATE), Reading(fewer)]
+    watch._readings["db"] = [*readings, Reading(sessions(), State.ROLLBACK)]
+    of_user, wipe = watch.deletions()
+
+    watch.of_users.append(of_user)
+
+    assert watch.deletions() == [wipe]
