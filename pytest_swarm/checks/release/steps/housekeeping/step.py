@@ -5,34 +5,28 @@ It also excuses a few rows that the release does not delete without the load's u
 
 from __future__ import annotations
 
-import contextlib
 import time
-from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.experiments import PartKind
-from pytest_swarm.analysis.audits.release.schema import VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.errors import sweep_errors
 from pytest_swarm.checks.release.probes.crawl.differences import changed_responses, refused_routes
-from pytest_swarm.checks.release.probes.crawl.twins import Twin
-from pytest_swarm.checks.release.stages.swarm.private_stack import PrivateStack
+from pytest_swarm.checks.release.steps.housekeeping.deployed_twin import DeployedTwin, read_counts
+from pytest_swarm.checks.release.steps.housekeeping.unloaded_release import kept_in_release
 from pytest_swarm.checks.release.steps.step import LaterStep
-from pytest_swarm.checks.schema.housekeeping import Rerelease, counts_in, is_kept, may_be_of_users
+from pytest_swarm.checks.schema.housekeeping import Rerelease, may_be_of_users
 from pytest_swarm.checks.schema.row_counts import Counts
 from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.database.schemas import task_container
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.sweep.messages import Offer, Order, Result
 
 _AGEING_SECONDS = 15.0
 """How long the old version runs first, so that its workers register, and short-lived rows expire."""
-_START_SECONDS = 10.0
-"""How long the new version runs, because a worker may delete rows only once it has booted."""
 
 
 class HousekeepingStep(LaterStep):
@@ -62,70 +56,53 @@ class HousekeepingStep(LaterStep):
         return replace(audit, limits=(*audit.limits, *notes, *filter(None, [self._note])))
 
     def _control(self, watch: DatabaseWatch) -> None:
+        cluster, twins = self._stack.cluster, self._swept.twins
         unstarted: dict[str, Counts] = {}
-        with self._swept.twins.running(State.OLD, on_stores=lambda data: unstarted.update(self._read(data))) as twin:
-            data = twin.site.data
-            assert data is not None
-            started = self._read(data)
+        with twins.running(State.OLD, on_stores=lambda data: unstarted.update(read_counts(cluster, data))) as running:
+            twin = DeployedTwin(cluster, twins, running)
+            started = twin.counts()
             # The tasks create the users' data, and their responses lead to it.
             plan = _same_urls(twin.crawl(Order(is_control=self._stack.load.workload.crawl, only_reads=True)))
             earlier = twin.crawl(Order(plan=plan, keeps_bodies=True))
-            time.sleep(_AGEING_SECONDS * self._stack.cluster.limit_factor)
+            time.sleep(_AGEING_SECONDS * cluster.limit_factor)
             before = twin.crawl(Order(plan=plan, keeps_bodies=True))
             if not any(read.has_worked for read in (*before.starts, *before.generated)):
                 raise CopyFailed("no page of its twin works, so nothing would show a loss of the users' data")
-            aged = self._read(data)
-            data.migrate_again()
-            migrated = self._read(data)
-            target = self._swept.twins.restart(twin).address
-            control = Rerelease(unstarted, started, aged, migrated, self._read(data))
+            aged = twin.counts()
+            twin.data.migrate_again()
+            migrated = twin.counts()
+            twin.restart()
+            control = Rerelease(unstarted, started, aged, migrated, twin.counts())
             housekeeping = watch.housekeeping_in(control)
-            after = twin.crawl(Order(plan=plan, target=target, keeps_bodies=True))
+            after = twin.crawl(Order(plan=plan, keeps_bodies=True))
             missed = _changed(before, after, earlier) if housekeeping else set()
-            if missed and (missed := missed & self._missed_again(twin, target, before, after)):
+            if missed and (missed := missed & _missed_again(twin, before, after)):
                 self._note = f"the old version deletes such rows too, but {min(missed)} then lacks its users' data"
             else:
                 watch.housekeeping += housekeeping
-            if doubtful := [each for each in watch.deletions() if may_be_of_users(each, control)]:
-                # If this fails, the losses stand.
-                with contextlib.suppress(*sweep_errors()):
-                    watch.of_users += self._kept_in_release(twin, doubtful, plan)
+            doubtful = [each for each in watch.deletions() if may_be_of_users(each, control)]
+            if doubtful and self._can_release_in_twin():
+                try:
+                    watch.of_users += kept_in_release(twin, doubtful, plan, cluster.limit_factor)
+                except sweep_errors() as error:
+                    self._note = self._note or f"whether users deleted the lost rows is unknown: {one_line(error)}"
 
-    def _kept_in_release(self, twin: Twin, losses: Sequence[VanishedRows], plan: list[Offer]) -> list[VanishedRows]:
-        """Release the new version in the twin, and return the losses that do not recur."""
-        twins = self._swept.twins
-        stores = {part.name for part in twins.parts if part.kind is PartKind.STORE}
-        # The twin would neither replace a store nor add a service.
-        if self._release.added or not stores.isdisjoint(self._release.changes):
-            return []
-        data = twin.site.data
-        assert data is not None
-        # A migration may delete only the rows that a task has repeated.
-        twin.crawl(Order(target=twins.restart(twin).address, signs_in=True))
-        before = self._read(data)
-        data.migrate()
-        twin.crawl(Order(plan=plan, target=twins.restart(twin, State.NEW).address))
-        time.sleep(_START_SECONDS * self._stack.cluster.limit_factor)
-        after = self._read(data)
-        return [each for each in losses if is_kept(each, before, after)]
+    def _can_release_in_twin(self) -> bool:
+        """A twin would neither replace a store nor add a service."""
+        stores = {part.name for part in self._swept.twins.parts if part.kind is PartKind.STORE}
+        return not self._release.added and stores.isdisjoint(self._release.changes)
 
-    def _missed_again(self, twin: Twin, target: str, first_before: Result, first_after: Result) -> set[str]:
-        """Repeat that with new users, at once. A record may just have expired, and a page may differ at each start."""
-        plan = [each.offer._replace(is_lead=False) for each in first_before.generated]
-        earlier = twin.crawl(Order(plan=plan, target=target, signs_in=True, keeps_bodies=True))
-        before = twin.crawl(Order(plan=_same_urls(earlier), target=target, keeps_bodies=True))
-        assert twin.site.data is not None
-        twin.site.data.migrate_again()
-        target = self._swept.twins.restart(twin).address
-        after = twin.crawl(Order(plan=_same_urls(before), target=target, keeps_bodies=True))
-        lasting = {*_changed(first_after, first_before, after), *refused_routes(first_before, first_after)}
-        return lasting & _changed(before, after, earlier)
 
-    def _read(self, data: PrivateStack) -> Mapping[str, Counts]:
-        cluster = self._stack.cluster
-        tasks = data.running_tasks()
-        containers = [task_container(name, cluster.node_of(task), task, cluster.limit_factor) for name, task in tasks]
-        return counts_in(containers, cluster.confidential)
+def _missed_again(twin: DeployedTwin, first_before: Result, first_after: Result) -> set[str]:
+    """Restart again at once, with new users. A record may just have expired, and a page may differ at each start."""
+    plan = [each.offer._replace(is_lead=False) for each in first_before.generated]
+    earlier = twin.crawl(Order(plan=plan, signs_in=True, keeps_bodies=True))
+    before = twin.crawl(Order(plan=_same_urls(earlier), keeps_bodies=True))
+    twin.data.migrate_again()
+    twin.restart()
+    after = twin.crawl(Order(plan=_same_urls(before), keeps_bodies=True))
+    lasting = {*_changed(first_after, first_before, after), *refused_routes(first_before, first_after)}
+    return lasting & _changed(before, after, earlier)
 
 
 def _same_urls(result: Result) -> list[Offer]:

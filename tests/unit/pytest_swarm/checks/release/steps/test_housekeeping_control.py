@@ -23,7 +23,7 @@ class RestartingTwins(ScriptedTwins):
         with super().running(state) as twin:
             yield twin._replace(site=Fake(data=Fake(migrate_again=lambda: None, running_tasks=list)))
 
-    def restart(self, twin):
+    def restart(self, twin, state):
         self.site.on_start(self.requests[-1].data)
         return Fake(address="restarted")
 
