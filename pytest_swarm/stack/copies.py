@@ -29,7 +29,6 @@ from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_v
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
-from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.runtime.errors import LimitReached
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
@@ -43,7 +42,6 @@ _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
 _REMOVAL_SECONDS = 90.0
-_ROUTES_SECONDS = 3.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -241,25 +239,16 @@ class SwarmCopy:
             host, port = self.containers[self._entrance.name].node.forward(int(self.address.rpartition(":")[2]))
             upstream = upstream_at(host, port, self._workload)
             version = Version(self._name, upstream)
-            wait_until_serving(version, probe, self._tasks)
-            if self._redirected and self._entrance.name not in self._changed and not self.reached_services():
-                self._await_routes(version, probe)
+            wait_until_serving(version, probe, self._tasks, self._has_forwarded, self._cluster.limit_factor)
         except DeadlineExceeded as error:
             raise _StartTooSlow(one_line(error)) from None
         except api_errors(RuntimeError) as error:
             raise CopyFailed(one_line(error)) from None
         return version
 
-    def _await_routes(self, version: Version, probe: Probe) -> None:
-        """A proxy such as Traefik listens before it has read its routes, and meanwhile returns 404 by itself."""
-
-        def has_route() -> Done[None] | NotYet:
-            is_routed = version.send(probe.request).status not in (0, *NO_ROUTE) or self.reached_services()
-            return Done(None) if is_routed else NotYet("it has none")
-
-        seconds = _ROUTES_SECONDS * self._cluster.limit_factor
-        with contextlib.suppress(DeadlineExceeded):  # it may never have one for the probe
-            wait_until(has_route, what=f"the routes of {self._entrance.name}", timeout=seconds, interval=_POLL_SECONDS)
+    def _has_forwarded(self) -> bool:
+        """True also if the entrance is no proxy."""
+        return not self._redirected or self._entrance.name in self._changed or bool(self.reached_services())
 
     def _steer(self) -> None:
         """Redirect the copies' connections from the real services to each other."""

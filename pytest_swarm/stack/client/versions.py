@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 import ssl
+import time
 from collections.abc import Callable
 from http import HTTPStatus
 
@@ -20,6 +22,7 @@ JOB_SECONDS = 2.0
 LOG_DELAY_SECONDS = 0.2
 """A server may log a failure just after its response."""
 _PROBES = 3
+_ROUTES_SECONDS = 3.0
 _POLL_SECONDS = 0.1
 
 
@@ -66,18 +69,33 @@ class Probe:
         return cls(Request("GET", path, headers=(("Host", origin.partition("://")[2]),)))
 
 
-def wait_until_serving(version: Version, probe: Probe, check: Callable[[], object] = lambda: None) -> None:
+def wait_until_serving(
+    version: Version,
+    probe: Probe,
+    check: Callable[[], object] = lambda: None,
+    has_forwarded: Callable[[], bool] = lambda: True,
+    limit_factor: float = 1.0,
+) -> None:
     """Wait until the probe reaches the application several times in a row.
 
     A server may listen before it can respond, and a proxy needs time to notice new and stopped tasks. After the
     timeout, a replay reports the failure route by route. `check` may raise to end the wait.
+
+    A proxy such as Traefik listens before it has read its routes, and meanwhile returns 404 by itself. So until it
+    `has_forwarded` a request, an expected 404 counts only after some seconds: it may never have a route for the probe.
     """
+    doubted_until = math.inf
 
     def has_route() -> Done[None] | NotYet:
+        nonlocal doubted_until
         check()
-        statuses = (version.send(probe.request).status for _ in range(_PROBES))
-        is_serving = all(status == probe.status or status not in (0, *NO_ROUTE) for status in statuses)
-        return Done(None) if is_serving else NotYet("none")
+        for _ in range(_PROBES):
+            status = version.send(probe.request).status
+            is_routed = status not in (0, *NO_ROUTE)
+            if not is_routed and status != probe.status:
+                return NotYet("none")
+        doubted_until = min(doubted_until, time.monotonic() + _ROUTES_SECONDS * limit_factor)
+        return Done(None) if is_routed or has_forwarded() or time.monotonic() > doubted_until else NotYet("none")
 
     with contextlib.suppress(DeadlineExceeded):
         wait_until(has_route, what="a route", timeout=DISCOVERY_SECONDS, interval=_POLL_SECONDS)

@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 from pytest_swarm.stack import copies
+from pytest_swarm.stack.client import versions
 from pytest_swarm.stack.client.versions import Probe
 
 
@@ -17,8 +18,8 @@ def unsent(monkeypatch):
         version = Fake(send=lambda _: Fake(status=left.pop(0) if left else statuses[-1]))
         monkeypatch.setattr(copies, "Version", lambda *_: version)
         monkeypatch.setattr(copies, "upstream_at", mock.Mock())
-        monkeypatch.setattr(copies, "_POLL_SECONDS", 0)
-        monkeypatch.setattr(copies, "_ROUTES_SECONDS", 0.5)
+        monkeypatch.setattr(versions, "_POLL_SECONDS", 0)
+        monkeypatch.setattr(versions, "_ROUTES_SECONDS", 0.5)
         copy = copies.SwarmCopy(Fake(limit_factor=1), "a twin", [Fake(name="edge")], {}, (), None)
         copy.address = "192.0.2.1:80"
         copy.containers["edge"] = Fake(node=Fake(forward=lambda port: ("127.0.0.1", port)))
@@ -31,7 +32,7 @@ def unsent(monkeypatch):
 
 
 def test_a_proxy_that_returns_404_by_itself_gets_time_to_read_its_routes(unsent):
-    assert unsent(*[404] * 6, 200, 200) == [200]
+    assert unsent(*[404] * 6, *[200] * 4) == [200]
 
 
 def test_a_404_of_the_application_needs_no_wait(unsent):
