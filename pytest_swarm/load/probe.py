@@ -29,10 +29,10 @@ def directly(address: str, port: int) -> tuple[str, int]:
     return address, port
 
 
-def request_status(address: str, port: int, path: str, scheme: str, host: str = "", way: Way = directly) -> int:
+def request_status(address: str, port: int, path: str, scheme: str, host: str = "") -> int:
     """Return the status of a GET request, or 0 if the port does not respond in HTTP."""
     with contextlib.suppress(OSError, ValueError), contextlib.ExitStack() as stack:
-        connection = stack.enter_context(socket.create_connection(way(address, port), timeout=_TIMEOUT))
+        connection = stack.enter_context(socket.create_connection((address, port), timeout=_TIMEOUT))
         if scheme == "https":
             context = ssl.create_default_context()
             context.check_hostname = False
@@ -60,12 +60,12 @@ def _final_status(response: IO[bytes]) -> int:
     return 0
 
 
-def scheme_of(address: str, port: int, path: str, host: str = "", way: Way = directly) -> Result:
+def scheme_of(address: str, port: int, path: str, host: str = "") -> Result:
     """Try HTTP, then HTTPS: a server that expects TLS may respond to plain HTTP with 400, and Traefik with 404."""
-    status = request_status(address, port, path, "http", host, way)
+    status = request_status(address, port, path, "http", host)
     if status not in (0, 400, 404):
         return "http", status
-    encrypted = request_status(address, port, path, "https", host, way)
+    encrypted = request_status(address, port, path, "https", host)
     if encrypted and (status, encrypted) != (404, 404):
         return "https", encrypted
     return ("http", status) if status else ("", 0)
@@ -84,7 +84,11 @@ def probe(
 
     def probe(endpoint: tuple[int, str]) -> Result:
         port, address = endpoint
-        return scheme_of(address, port, path, host, way)
+        try:
+            reachable = way(address, port)
+        except OSError:
+            return "", 0
+        return scheme_of(*reachable, path, host or f"{address}:{port}")
 
     endpoints = list(itertools.product(ports, addresses))
     deadline = time.monotonic() + seconds

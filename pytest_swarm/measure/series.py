@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
 
 from pytest_swarm.analysis.load_settings.routes import distinct_routes
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
@@ -52,13 +52,14 @@ class Series:
         self._checks_for = checks_for
         self._targets: list[ServiceTarget] = []
         self._prepared: ContainerLauncher | None = None
-        self._discarding: Future[None] | None = None
+        self._cleanup = contextlib.ExitStack()
 
     def prepare(self) -> None:
         """Start the container of the first load now, because importing Locust takes seconds."""
         if has_local_network(self.swarm):
             files = files_of(self.swarm, "load1")
             self._prepared = ContainerLauncher(self.swarm, "load1", files, self._configure("load1").results)
+            self._cleanup.callback(self._prepared.stop)
             self._prepared.prepare({})
 
     def add(
@@ -84,7 +85,7 @@ class Series:
             workload = dataclasses.replace(workload, masked=(*workload.masked, *in_path))
         if workload.locustfile is not None and self._prepared is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
-            self._discarding = in_background(self._prepared.stop, "unused load")
+            self._cleanup.callback(in_background(self._prepared.stop, "unused load").result)
             self._prepared = None
         # The previous load's process would take CPU time from this one.
         self._close_targets()
@@ -98,10 +99,8 @@ class Series:
         return Measurement(target, workload, config, checks)
 
     def close(self) -> None:
-        try:
+        with self._cleanup:
             self._close_targets()
-        finally:
-            self._stop_prepared()
         if not self._targets and self.swarm.services and has_local_network(self.swarm):
             results = self._configure("load1").results
             failures = save_logs(self.swarm, self.swarm.services[0], results)
@@ -111,14 +110,6 @@ class Series:
     def _close_targets(self) -> None:
         for target in self._targets:
             target.close()
-
-    def _stop_prepared(self) -> None:
-        prepared = self._prepared
-        self._prepared = None
-        if prepared is not None:
-            prepared.stop()
-        if self._discarding is not None:
-            self._discarding.result()
 
 
 def require_locustfile(workload: LoadSettings) -> None:
