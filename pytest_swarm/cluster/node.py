@@ -139,9 +139,13 @@ class Node:
         lines = self.container.logs(tail=_LOG_LINES).decode(errors="replace").splitlines()
         return lines[-1] if lines else "(empty)"
 
+    def try_command(self, command: list[str]) -> tuple[int, str]:
+        """Run a command in the node and return its exit status and its output."""
+        return self._commands.run(command)
+
     def run_command(self, command: list[str]) -> str:
         """Run a command in the node and return its output. Raises RuntimeError if it fails."""
-        status, output = self._commands.run(command)
+        status, output = self.try_command(command)
         if status != 0:  # the arguments may be a probe's source, and the output its traceback
             reason = failure_line(output.encode())
             raise RuntimeError(f"{self.name}: {command[0]} exited with status {status}: {reason}")

@@ -223,9 +223,9 @@ def run_stack_deploy(manager: Node, plan: StackPlan, services: Mapping[str, Any]
     configuration = with_stack_labels({**plan.configuration, "services": services}, plan.labels)
     plan = dataclasses.replace(plan, configuration=configuration)
     manager.container.put_archive("/", stack_archive(plan))
-    status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
+    status, output = manager.try_command(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
     if status != 0:
-        printed = printable(Mask.of(plan.confidential)(output.decode(errors="replace")))
+        printed = printable(Mask.of(plan.confidential)(output))
         raise BadStack(f"docker stack deploy: {' '.join(printed.split())}")
 
 

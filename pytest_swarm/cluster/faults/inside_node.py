@@ -42,19 +42,19 @@ def undo_leftover_faults(node: Node, directory: str) -> None:
     """Undo any faults that a killed session left in a running node. `directory` holds the node's swarm state."""
     node.run_command(["nft", rule_set(node.name, (), {})])
     empty_disk(node, directory)
-    if node.container.exec_run(["test", "-e", _CLOCK_FILE])[0] == 0:
+    if node.try_command(["test", "-e", _CLOCK_FILE])[0] == 0:
         set_clock(node, 0.0)
 
 
 def process_id(node: Node, process: Process) -> str:
     """Return the PID of a process inside the node, or an empty string if it is not running."""
-    _, output = node.container.exec_run(["pgrep", "--parent", "1", *process.pattern])
-    return str(output.decode().strip())
+    _, output = node.try_command(["pgrep", "--parent", "1", *process.pattern])
+    return output.strip()
 
 
 def fill_disk(node: Node, directory: str) -> None:
     """Fill the disk that is mounted at `directory`. Raises RuntimeError if it is not a mount point."""
-    status, _ = node.container.exec_run(["mountpoint", "--quiet", directory])
+    status, _ = node.try_command(["mountpoint", "--quiet", directory])
     if status != 0:
         raise RuntimeError(f"{directory} of {node.name} is not a separate disk: the machine has no loop devices")
     # Allocate the reported free space at once, then append until the disk is full.
@@ -69,8 +69,8 @@ def empty_disk(node: Node, directory: str) -> None:
 
 def clock_is_prepared(node: Node) -> bool:
     """Whether the running daemon has libfaketime loaded, so that `set_clock` affects it."""
-    status, _ = node.container.exec_run(["grep", "-q", _CLOCK_LIBRARY, f"/proc/{process_id(node, SWARMD)}/environ"])
-    return bool(status == 0)
+    status, _ = node.try_command(["grep", "-q", _CLOCK_LIBRARY, f"/proc/{process_id(node, SWARMD)}/environ"])
+    return status == 0
 
 
 def set_clock(node: Node, seconds: float) -> None:

@@ -28,5 +28,5 @@ def close_stalled_connections(node: Node) -> bool:
     listing = node.run_command(["ss", "-tno", f"sport = :{MANAGEMENT_PORT} or dport = :{MANAGEMENT_PORT}"])
     stalled = stalled_connections(listing)
     for local, remote in stalled:
-        node.container.exec_run(["ss", "--tcp", "--kill", "src", local, "dst", remote])
+        node.try_command(["ss", "--tcp", "--kill", "src", local, "dst", remote])
     return bool(stalled)

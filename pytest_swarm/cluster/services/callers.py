@@ -27,7 +27,7 @@ from pytest_swarm.runtime.host.engine_client import running_container
 # swarmd balances in the node's own namespace, and Docker in one for each network.
 _BALANCERS = (
     "for each in /proc/self/ns/net /var/run/docker/netns/lb_*; do nsenter --net=$each conntrack -L -p tcp; done "
-    "2>/dev/null; echo ."
+    "2>/dev/null; true"
 )
 
 

@@ -18,7 +18,7 @@ from pytest_swarm.runtime.nested import lookup
 _POLL_SECONDS = 2.0
 _LONG_POLLS = 5
 """An idle connection delays a stop for 5 s, and cached DNS records for 2.5 s."""
-_OPEN_CONNECTIONS = "conntrack -L -p tcp --state ESTABLISHED; echo ."
+_OPEN_CONNECTIONS = "conntrack -L -p tcp --state ESTABLISHED; true"
 
 
 @contextlib.contextmanager

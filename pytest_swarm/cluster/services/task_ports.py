@@ -26,7 +26,7 @@ _LISTEN_SECONDS = 10.0
 _CONNECT = 'timeout 1 nsenter --net --target $1 bash -c "</dev/tcp/127.0.0.1/$2" 2>/dev/null; '
 _CONNTRACK = "nsenter --net --target $1 conntrack -L -p tcp"
 _HEAD = r'exec 3<>/dev/tcp/127.0.0.1/$0 && printf "HEAD / HTTP/1.0\r\n\r\n" >&3 && head -c 5 <&3'
-_RESPONSE_START = 'timeout 2 nsenter --net --target $1 bash -c "$3" $2 2>/dev/null; echo .'
+_RESPONSE_START = 'timeout 2 nsenter --net --target $1 bash -c "$3" $2 2>/dev/null; true'
 
 
 def expected_port(exposed: Sequence[int]) -> int:

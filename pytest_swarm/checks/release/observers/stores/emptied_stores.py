@@ -19,7 +19,7 @@ from pytest_swarm.stack.database.schemas import stack_containers
 from pytest_swarm.stack.release import Release
 
 _MEMCACHED_STATS = r'exec 3<>/dev/tcp/127.0.0.1/11211 && printf "stats\r\nquit\r\n" >&3 && grep "STAT cmd_flush " <&3'
-_IN_ITS_NETWORK = 'timeout 2 nsenter --net --target $1 bash -c "$2" 2>/dev/null; echo .'
+_IN_ITS_NETWORK = 'timeout 2 nsenter --net --target $1 bash -c "$2" 2>/dev/null; true'
 _STEP_BEFORE = {State.MIGRATED: State.MIGRATION, State.NEW: State.UPDATE, State.ROLLED_BACK: State.ROLLBACK}
 
 

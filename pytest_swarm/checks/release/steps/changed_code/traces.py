@@ -24,7 +24,7 @@ _VARIABLES = {
     "NODE_OPTIONS": (f"--require {_TARGET}/hook.cjs", " "),
 }
 """What each variable gets before its own value, and the separator."""
-_PROGRAMS = r"for pid; do grep -Eos '/(lib)?(python|ruby|node)[^/]*$|\.cpython-' /proc/$pid/maps; done | sort -u; echo"
+_PROGRAMS = r"for pid; do grep -Eos '/(lib)?(python|ruby|node)[^/]*$|\.cpython-' /proc/$pid/maps; done | sort -u"
 SERVING_PYTHONS = rf"""
 field() {{ sed -n "s/^$2:.*\t//p" "$1/status" 2>/dev/null; }}
 is_python() {{ grep -Eqs '/(lib)?python[^/]*$' "$1/maps"; }}

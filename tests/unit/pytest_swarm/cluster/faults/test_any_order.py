@@ -15,7 +15,7 @@ from pytest_swarm.cluster.faults.fault import Fault, Kind, NodeIsDown
 from pytest_swarm.cluster.faults.network_rules import rule_set
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.values import BadArgument
-from tests.unit.pytest_swarm.cluster.faults.test_faults import Container, FakeCluster
+from tests.unit.pytest_swarm.cluster.faults.fake_cluster import Container, FakeCluster
 
 SEEDS = range(40)
 STEPS = 12

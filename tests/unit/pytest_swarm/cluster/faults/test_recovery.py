@@ -11,7 +11,7 @@ from pytest_swarm.cluster.faults import faults as faults_module
 from pytest_swarm.cluster.faults import verification
 from pytest_swarm.cluster.faults.stalled_connections import stalled_connections
 from pytest_swarm.cluster.faults.verification import FaultRemains
-from tests.unit.pytest_swarm.cluster.faults.test_faults import FakeCluster
+from tests.unit.pytest_swarm.cluster.faults.fake_cluster import FakeCluster
 
 SOCKETS = """\
 State      Recv-Q Send-Q Local Address:Port Peer Address:Port

@@ -146,9 +146,9 @@ def test_a_node_that_a_killed_session_broke_is_recovered(
 ) -> None:
     steps: list[str] = []
 
-    def execute(command: list[str]) -> tuple[int, bytes]:
+    def execute(_: Node, command: list[str]) -> tuple[int, str]:
         steps.append(" ".join(command).replace("\n", "; "))
-        return 0, b""
+        return 0, ""
 
     container = SimpleNamespace(
         name="n1",
@@ -156,10 +156,9 @@ def test_a_node_that_a_killed_session_broke_is_recovered(
         reload=lambda: setattr(container, "status", status),
         start=lambda: steps.append("started"),
         unpause=lambda: steps.append("unpaused"),
-        exec_run=execute,
     )
     monkeypatch.setattr(reuse, "prepare_node", lambda node, *_: steps.append("responds"))
-    monkeypatch.setattr(Node, "run_command", lambda _, command: execute(command)[1].decode())
+    monkeypatch.setattr(Node, "try_command", execute)
     engine: Any = SimpleNamespace(state_directory="/state")
 
     revive(Node("n1", container, "10.0.0.1", Path()), engine, threading.Event())
