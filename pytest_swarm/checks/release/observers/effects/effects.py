@@ -187,9 +187,11 @@ def gains_more_rows(before: Sequence[float], seconds_before: float, after: Seque
 
 def with_outcomes(stops: Sequence[WorkerStop], counts: Sequence[EffectCount]) -> Iterator[WorkerStop]:
     """Yield the stops that the effects decide. Of several workers, those that were caught in a query had the jobs."""
-    has_lost = any(State.WORKER_STOP in count.lost for count in counts)
-    for stop in [stop for stop in stops if stop.held] or (stops if has_lost else ()):
-        outcome = "lost" if has_lost else "returned" if stop.has_cut_hold else "finished"
+    lacking = [count for count in counts if State.WORKER_STOP in count.lost]
+    # The last jobs have met no stop. If they lack their effects too, the queue may just be blocked.
+    verdict = "unknown" if all(State.AFTER_LOAD in count.lost for count in lacking) else "lost"
+    for stop in [stop for stop in stops if stop.held] or (stops if lacking else ()):
+        outcome = verdict if lacking else "returned" if stop.has_cut_hold else "finished"
         yield replace(stop, outcome=outcome, met_backlog=True)
 
 

@@ -26,3 +26,10 @@ def test_the_workers_that_were_caught_in_a_query_had_the_jobs(stops, lost_in, ou
     count = EffectCount(source="orders", table="mails", rows=9, done=8, lost={lost_in: 1})
 
     assert {each.service: each.outcome for each in with_outcomes(stops, [count]) if each.met_backlog} == outcomes
+
+
+def test_a_stop_is_not_blamed_if_the_later_jobs_without_one_are_lost_too():
+    lost = {State.UPDATE: 92, State.WORKER_STOP: 9, State.AFTER_LOAD: 5}
+    count = EffectCount(source="orders", table="invoices", rows=337, done=231, lost=lost)
+
+    assert [each.outcome for each in with_outcomes([stop("a", held=3)], [count])] == ["unknown"]
