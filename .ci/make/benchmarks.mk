@@ -68,7 +68,7 @@ bench-deploys: images
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
 
-## Run the README's release test on 101 harmful and ordinary pull requests. Takes over two hours, and needs root.
+## Run the README's release test on 101 harmful and ordinary pull requests. Takes about five hours, and needs root.
 # OPTIONS='--stack bookshop 03' runs only that case.
 bench-pull-requests: images
 	.venv/bin/python -m tests.benchmarks.pull_requests --output $(BENCH_REPORT)/pull-requests $(OPTIONS)

@@ -22,7 +22,7 @@ import psutil
 from tests.benchmarks.markdown import table_of
 
 ROOT = Path(__file__).parents[2]
-BASE = "a15e3535"
+BASE = "d611d8b7"
 RUNS = {"update": 5, "graceful-update": 5, "scenarios": 3}
 """The sessions, and how often each runs by default."""
 WHOLE = "whole session"
