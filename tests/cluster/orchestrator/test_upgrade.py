@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import durationpy
+import h11
 import prometheus_client
 import pytest
 
@@ -107,7 +108,7 @@ def install(container: Any) -> None:
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
     assert container.put_archive(site, source_of(CURRENT))
     # The package has its dependencies with it. The last release lacks these.
-    for module in (durationpy, prometheus_client):
+    for module in (durationpy, h11, prometheus_client):
         assert container.put_archive(f"/{SITE_PACKAGES}", source_of(Path(module.__file__).parent, module.__name__))
     # Precompile, as the package does.
     assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
@@ -255,7 +256,9 @@ def test_a_persistent_cluster_keeps_its_objects_across_an_upgrade(
     try:
         subprocess.run([*command, "create", "--name", name, "--nodes", "3"], cwd=tmp_path, check=True, timeout=300)
         found = persistent.find(swarm_host, name)
-        with contextlib.closing(docker.DockerClient(f"unix://{found.socket('n1')}")) as client:
+        exports = subprocess.check_output([*command, "env", name], text=True, timeout=60)
+        host = exports.partition("DOCKER_HOST=")[2].split()[0]
+        with contextlib.closing(docker.DockerClient(host)) as client:
             service_id = populate(client.api)
             wait_for_populated_task(client, service_id)
             before = contents(client.api)
