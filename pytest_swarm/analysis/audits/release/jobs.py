@@ -76,6 +76,11 @@ class EffectCount(_JobPart, frozen=True, kw_only=True):
     def total_lost(self) -> int:
         return sum(self.lost.values())
 
+    @property
+    def lacks_last_effects(self) -> bool:
+        """Whether the last jobs lack their effects too. Those have met neither a stop nor a mix of versions."""
+        return State.AFTER_LOAD in self.lost
+
     def describe_loss(self, rows: int) -> str:
         return f"{rows} of {counted(self.rows, 'row')} of {self.source} never got {self.what}"
 

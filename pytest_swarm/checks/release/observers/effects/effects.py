@@ -13,7 +13,7 @@ import math
 import statistics
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -188,11 +188,15 @@ def gains_more_rows(before: Sequence[float], seconds_before: float, after: Seque
 def with_outcomes(stops: Sequence[WorkerStop], counts: Sequence[EffectCount]) -> Iterator[WorkerStop]:
     """Yield the stops that the effects decide. Of several workers, those that were caught in a query had the jobs."""
     lacking = [count for count in counts if State.WORKER_STOP in count.lost]
-    # The last jobs have met no stop. If they lack their effects too, the queue may just be blocked.
-    verdict = "unknown" if all(State.AFTER_LOAD in count.lost for count in lacking) else "lost"
     for stop in [stop for stop in stops if stop.held] or (stops if lacking else ()):
-        outcome = verdict if lacking else "returned" if stop.has_cut_hold else "finished"
-        yield replace(stop, outcome=outcome, met_backlog=True)
+        yield replace(stop, outcome=_outcome(stop, lacking), met_backlog=True)
+
+
+def _outcome(stop: WorkerStop, lacking: Sequence[EffectCount]) -> Literal["finished", "returned", "lost", "unknown"]:
+    if not lacking:
+        return "returned" if stop.has_cut_hold else "finished"
+    may_be_blocked = all(count.lacks_last_effects for count in lacking)
+    return "unknown" if may_be_blocked else "lost"
 
 
 def with_effects(deliveries: Sequence[Delivery], effect: JobEffect) -> Iterator[Delivery]:

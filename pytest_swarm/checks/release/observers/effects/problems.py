@@ -79,8 +79,7 @@ class EffectsExplainer(Explainer):
         errors = [harm for harm in of_workers if harm.kind is SkewCause.NEW_ERRORS]
         causes = [harm for harm in of_workers if harm not in errors]
         at_stops = [harm for harm in harms if harm.kind in _OF_STOPS]
-        # The last jobs, of one version alone, have had their effects.
-        is_of_mix = not any(State.AFTER_LOAD in count.lost for count in jobs_of(run).effects)
+        is_of_mix = not any(count.lacks_last_effects for count in jobs_of(run).effects)
         for harm in harms:
             if JOBS_LOST_KEY not in harm.keys or harm in at_stops:
                 continue
