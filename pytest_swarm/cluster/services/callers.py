@@ -27,7 +27,7 @@ from pytest_swarm.runtime.host.engine_client import running_container
 # swarmd balances in the node's own namespace, and Docker in one for each network.
 _BALANCERS = (
     "for each in /proc/self/ns/net /var/run/docker/netns/lb_*; do nsenter --net=$each conntrack -L -p tcp; done "
-    "2>/dev/null; true"
+    "2>/dev/null"
 )
 
 
@@ -40,7 +40,8 @@ def balanced_clients(swarm: Swarm, servers: Set[str]) -> dict[str, str]:
     for node in swarm.nodes:
         if isinstance(node, Node) and not node.is_down:
             with contextlib.suppress(*inspection_errors()):
-                origins |= origins_in(node.run_command(["sh", "-c", _BALANCERS]), servers)
+                _, connections = node.try_command(["sh", "-c", _BALANCERS])
+                origins |= origins_in(connections, servers)
     return origins
 
 

@@ -18,7 +18,7 @@ from pytest_swarm.runtime.nested import lookup
 _POLL_SECONDS = 2.0
 _LONG_POLLS = 5
 """An idle connection delays a stop for 5 s, and cached DNS records for 2.5 s."""
-_OPEN_CONNECTIONS = "conntrack -L -p tcp --state ESTABLISHED; true"
+_OPEN_CONNECTIONS = ["conntrack", "-L", "-p", "tcp", "--state", "ESTABLISHED"]
 
 
 @contextlib.contextmanager
@@ -62,7 +62,7 @@ def _clients_of(service: ServiceAccess, task: ApiObject) -> list[str]:
     names = {found["ID"]: found["Spec"]["Name"] for found in cluster.api.services()}
     owners = _owners_by_address(cluster.api.tasks(), names)
     live_nodes = [node for node in cluster.nodes if isinstance(node, Node) and not node.is_down]
-    conntrack = "\n".join(node.run_command(["sh", "-c", _OPEN_CONNECTIONS]) for node in live_nodes)
+    conntrack = "\n".join(node.try_command(_OPEN_CONNECTIONS)[1] for node in live_nodes)
     return name_clients(peers, conntrack, task_addresses(task), owners)
 
 
