@@ -10,6 +10,7 @@ from pytest_swarm.analysis.audits.release.schema import VanishedRows
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.steps.housekeeping import step
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack.client.versions import CopyFailed
 from tests.unit.pytest_swarm.checks.release.scripted_twins import ScriptedTwins, links_to
 
 WIPE = VanishedRows(service="db", database="shop", table="sessions", before=50, after=0)
@@ -21,7 +22,9 @@ class RestartingTwins(ScriptedTwins):
     @contextlib.contextmanager
     def running(self, state, on_stores):
         with super().running(state) as twin:
-            yield twin._replace(site=Fake(data=Fake(migrate_again=lambda: None, running_tasks=list)))
+            yield twin._replace(
+                site=Fake(data=Fake(migrate=self.site.migrate, migrate_again=lambda: None, running_tasks=list))
+            )
 
     def restart(self, twin, state):
         self.site.on_start(self.requests[-1].data)
@@ -32,16 +35,17 @@ class RestartingTwins(ScriptedTwins):
 def control(monkeypatch):
     monkeypatch.setattr(step, "_AGEING_SECONDS", 0)
 
-    def run(app, on_start, twin_failure=""):
+    def run(app, on_start, twin_failure="", loss=WIPE, migrate=None):
         times = itertools.count(1)
         site = Fake(patch=monkeypatch, app=app, on_start=on_start, data={"notes": [], "starts": 0})
         site.advance = lambda *_: next(times)
         site.twin_failure = lambda *_: twin_failure
         site.parts = ()
+        site.migrate = migrate
         site.read_logs = site.write_line = lambda *_: None
         twins = RestartingTwins(site)
         twins.prepare()
-        watch = Fake(housekeeping=[], of_users=[], deletions=lambda: [WIPE], housekeeping_in=lambda _: ["rows"])
+        watch = Fake(housekeeping=[], of_users=[], deletions=lambda: [loss], housekeeping_in=lambda _: ["rows"])
         cluster = Fake(progress=Progress(None), limit_factor=1, confidential=set())
         stack = Fake(schema=Fake(watch=watch), cluster=cluster, why_untested=lambda _: None)
         stack.release = Fake(added={}, changes={})
@@ -89,3 +93,14 @@ def test_nothing_is_excused_without_a_working_twin(control, app, twin_failure):
 
     assert excused == []
     assert note.startswith("whether the old version deletes the lost rows too is unknown")
+
+
+def test_a_few_lost_rows_stay_a_loss_if_the_release_fails_in_the_twin(control):
+    def migrate():
+        raise CopyFailed("the migration exited with status 1")
+
+    one_row = VanishedRows(service="db", database="shop", table="notes", before=50, after=49)
+
+    _, limits = control(notes, on_start=lambda data: None, loss=one_row, migrate=migrate)
+
+    assert limits == ("whether users deleted the lost rows is unknown: the migration exited with status 1",)
