@@ -225,7 +225,9 @@ class JobEffects:
 
     def idle(self, seconds: float) -> dict[str, list[float]]:
         """Send no request for that long after the last job, and return when each table gained rows."""
-        _wait(lambda: not (self.read() and self.has_any(clock.now() - self._quiet_seconds)), _SLEEP_SECONDS)
+        # Quiet tables do not show that the last job has run: a worker may be asleep.
+        _wait(lambda: False, _SLEEP_SECONDS)
+        self.read()
         began = clock.now()
         _wait(lambda: False, seconds)
         self.read()
