@@ -39,7 +39,7 @@ _NO_ASSETS = Message("the page's scripts and styles were not requested: test the
 
 
 class OrchestrationProblem(ProblemKind):
-    HIDDEN_LOSS = Rank.LOSSES, "Docker's swarm mode would lose requests to {subject}, which swarmd has kept"
+    HIDDEN_LOSS = Rank.LOSSES, "Docker's swarm mode can lose requests to {subject}, which swarmd has kept"
 
 
 class LossesExplainer(Explainer):

@@ -83,7 +83,7 @@ def test_a_pass_that_is_owed_to_swarmd_fails_until_the_printed_option_accepts_it
     result = run(FAKE_LOAD, source)
 
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines(["*Docker's swarm mode would lose requests to web*", "*healthcheck:", "*curl*"])
+    result.stdout.fnmatch_lines(["*Docker's swarm mode can lose requests to web*", "*healthcheck:", "*curl*"])
     option = re.search(r"accept +(--\S+), if you deploy with swarmd", result.stdout.str())[1]
     run(FAKE_LOAD, source, option).assert_outcomes(passed=1)
 
