@@ -91,6 +91,8 @@ class Trials:
             raise SweepTooLong(f"the sweeps had taken {self._max_seconds:g} s")
         began = clock.now()
         earlier = len(self._table)
+        for observer in self._observers if probe.runs_tasks else ():
+            observer.before_attempt()
         result = send()
         self.append(scene, result.rows)
         if result.awaits_work:

@@ -207,6 +207,8 @@ class Site:
     hangs_on_new: int = 0
     """The requests that the load loses during each failing sweep of the new version, which then takes a minute."""
     paused_worker_takes: int = 0
+    has_table_queue: bool = False
+    """Whether a job has the time of the reading before it, as a row has."""
     cut_by_update: int = 0
     busy_seconds: range = range(0)
     """When the machine is short of CPU, counted from the start of the update."""
@@ -216,6 +218,7 @@ class Site:
 
     def __post_init__(self):
         self.enqueued = []
+        self.read_at = 0.0
         self.private_stacks = []
         self.closed = []
         self.twins = ScriptedTwins(self)
@@ -340,7 +343,11 @@ class Site:
             self.paused_worker_takes -= is_diverted
             worker = "new" if state.versions.are_workers_new or is_diverted else "old"
             number, now = len(self.enqueued) + 1, self.advance()
-            self.enqueued.append(("redis", Job(number, number, "mail", Fate(fate), now, now, now, consumer=worker)))
+            since = self.read_at if self.has_table_queue else now
+            self.enqueued.append(("redis", Job(number, number, "mail", Fate(fate), since, now, now, consumer=worker)))
+
+    def _read_tables(self):
+        self.read_at = self.advance() if self.has_table_queue else 0.0
 
     def _stop_workers(self, *arguments):
         seen = {"signal": "SIGTERM", "grace_seconds": 10, "exit_seconds": 2, "handles_signal": True}
@@ -359,12 +366,13 @@ class Site:
 
     def _replace_the_cluster(self):
         replace = self.patch.setattr
-        brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
+        brokers = Fake(problems=self.unread, pushing={}, withhold_jobs=nothing, close=nothing)
+        brokers.begin_period = self._read_tables
         brokers.queues = lambda **_: self.queues(self.live)
         brokers.flushes = dict
         brokers.services = {"redis"}
         brokers.jobs = self.enqueued.copy
-        brokers.tables = Fake(is_searching=False, names=[])
+        brokers.tables = Fake(is_searching=False, names=[], refreshed=self._read_tables)
         brokers.reached_limits = []
         brokers.consumers = lambda: {"old": 0.0}
         tasks = Fake(

@@ -29,6 +29,12 @@ def test_one_failing_kind_of_job_fails_the_release_without_a_log(stack):
     assert run.audit.job_cells()[State.OLD_WORKERS] == "failed"
 
 
+def test_a_sweep_that_is_quicker_than_the_polls_of_a_table_still_waits_for_its_jobs(stack):
+    run = stack(jobs=failing_in(State.OLD_WORKERS), has_table_queue=True).release()
+
+    assert run.audit.job_cells()[State.OLD_WORKERS] == "failed"
+
+
 def test_the_budget_accepts_failed_jobs(stack):
     assert stack(jobs=failing_in(State.NEW)).release("lost=0,jobs_failed=9").rollout == "within budget"
 
