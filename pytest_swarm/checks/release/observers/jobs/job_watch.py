@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import math
 from collections.abc import Callable, Collection
@@ -76,6 +77,12 @@ class JobWatch:
     def end(self) -> None:
         self.refresh()
         self.until = min(self.until, clock.now())
+
+    def continued(self) -> JobWatch:
+        """Return a watch for a step after the end of the ledger, which must not see that step's jobs."""
+        later = copy.copy(self)
+        later.until = math.inf
+        return later
 
     def overdue(self) -> list[Delivery]:
         """Return the jobs that should have ended by the latest read."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import dataclasses
 import time
 from collections.abc import Iterator, Mapping, Set
@@ -136,8 +135,7 @@ class Tracer(LaterStep):
 
     def _trace_the_rest(self, servers: SwarmSite) -> None:
         """Run the jobs, the healthchecks and the stops."""
-        # The release's own ledger of jobs must not see these.
-        jobs = copy.copy(self._background.jobs)
+        jobs = self._background.jobs.continued()
         names = tuple(self._runtimes.keys() & self._roles.workers)
         blueprint = Blueprint(workers=names, new=self._changed, instrument=self._instrumented, suffix="traced")
         with self._stage.enter(blueprint, jobs) as workers:
@@ -172,6 +170,7 @@ class Tracer(LaterStep):
         unobserved = (self._roles.unobserved - schedulers) & self._runtimes.keys()
         for _ in range(_MAX_SWEEPS):
             since = clock.now()
+            jobs.refresh()  # a row has the time of the reading before it
             self._exercise(target)
             time.sleep(JOB_SECONDS if unobserved else _POLL_SECONDS)
             diverted = wait_until(have_ended, what="the jobs", timeout=_JOBS_SECONDS, interval=_POLL_SECONDS)

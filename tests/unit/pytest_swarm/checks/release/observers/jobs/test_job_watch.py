@@ -29,3 +29,15 @@ def test_a_job_that_was_open_at_the_last_read_does_not_become_overdue_afterwards
     assert watch.overdue() == []
     watch.refresh()
     assert [each.job.number for each in watch.overdue()] == [2]
+
+
+def test_a_later_step_sees_the_jobs_that_the_ended_ledger_leaves_out(monkeypatch):
+    monkeypatch.setattr(job_watch, "ReleaseTasks", lambda _: mock.Mock(tasks={}, clients={}, mentions={}))
+    monkeypatch.setattr(job_watch, "clock", SimpleNamespace(now=lambda: 10.0))
+    jobs = [("redis", Job(1, 1, "mail", Fate.WAITING, 20.0))]
+    brokers = SimpleNamespace(jobs=lambda: jobs, consumers=dict, services=set())
+    watch = job_watch.JobWatch(None, brokers, lambda _: State.NEW)
+    watch.end()
+
+    assert [each.job.number for each in watch.continued().refresh()] == [1]
+    assert watch.refresh() == []

@@ -69,7 +69,7 @@ class TracedStack:
         jobs = Fake(refresh=lambda: self.jobs, deliveries=[], add_copy=lambda *_: None, producer_of=id)
         release = Fake(services=services, changes=changes, added={}, names=("main", "next"))
         stack = mock.Mock(cluster=cluster, release=release, why_untested=lambda _: self.obstacle)
-        stack.observer = lambda _: Fake(roles=roles, jobs=jobs)
+        stack.observer = lambda _: Fake(roles=roles, jobs=Fake(continued=lambda: jobs))
         stack.load.service.deployment.stack = ""
         swept = mock.MagicMock(stack=stack, stage=stage.SwarmStage(cluster, release, services["web"], None))
         swept.stage.graph = CallGraph(self.calls)
