@@ -207,7 +207,9 @@ def _judgment(trial: _Trial, attempts: int, confirmed: set[_Key]) -> Judgment:
 def _cell(trial: _Trial, attempts: int, confirmed: set[_Key], masked: set[_Key]) -> Cell:
     """Judge one trial. `confirmed` are the failures up to this state; `masked` are failures that a mix inherited."""
     row = trial.first
-    is_testable = row.weight is not Weight.GAP and not trial.excuse and _key(row) not in masked
+    is_familiar_line = row.subject.aspect is Aspect.LOG and bool(trial.control.part)
+    is_inherited = _key(row) in masked and not is_familiar_line
+    is_testable = row.weight is not Weight.GAP and not trial.excuse and not is_inherited
     judgment = _judgment(trial, attempts, confirmed) if is_testable else Judgment.UNTESTED
     return Cell(
         state=row.state,
