@@ -83,9 +83,6 @@ class SweepObserver(SweepMember):
     def learn(self) -> None:
         """Find out more about the old version. The tasks of the control have run."""
 
-    def before_attempt(self) -> None:
-        """Prepare for a run of the tasks, whose time has just begun."""
-
     def settle(self, state: State, since: float) -> Iterable[Row]:
         """Wait for the work that the tasks have caused since then, and return its rows."""
         return ()

@@ -7,6 +7,7 @@ import itertools
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent import futures
+from time import sleep
 
 from pytest_swarm.analysis.audits.release.jobs import EffectCount
 from pytest_swarm.analysis.audits.release.states import State
@@ -134,8 +135,7 @@ class JobEffects:
 
     def cause(self, is_enough: Callable[[float], bool], sweeps: int, sweep: Callable[[], None] | None = None) -> float:
         """Cause jobs until `is_enough`, which gets the time of the first sweep. Return that time."""
-        since = clock.now()
-        self.read()  # a row has the time of the reading before it
+        since = self._tables.mark()
         for _ in range(sweeps):
             (sweep or self._cause_jobs)()
             self.read()
@@ -151,8 +151,7 @@ class JobEffects:
             pass
 
     def run_round(self, state: State, cause_jobs: Callable[[], None]) -> None:
-        began = clock.now()
-        self.read()
+        began = self._tables.mark()
         self.rounds.append(Round(state, began, math.inf))
         cause_jobs()
         caused = clock.now()
@@ -226,10 +225,9 @@ class JobEffects:
     def idle(self, seconds: float) -> dict[str, list[float]]:
         """Send no request for that long after the last job, and return when each table gained rows."""
         # Quiet tables do not show that the last job has run: a worker may be asleep.
-        _wait(lambda: False, _SLEEP_SECONDS)
-        self.read()
-        began = clock.now()
-        _wait(lambda: False, seconds)
+        sleep(_SLEEP_SECONDS)
+        began = self._tables.mark()
+        sleep(seconds)
         self.read()
         return {name: [time for time in each.added if time >= began] for name, each in self._tables.activity.items()}
 

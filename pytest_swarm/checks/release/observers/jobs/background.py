@@ -113,10 +113,6 @@ class BackgroundWork(SweepObserver):
     def begin_stops(self) -> None:
         self.periods.setdefault(State.WORKER_STOP, (clock.now(), math.inf))
 
-    def before_attempt(self) -> None:
-        # A row has the time of the reading before it, which must not precede the sweep.
-        self.brokers.tables.refreshed()
-
     def settle(self, state: State, since: float) -> list[Row]:
         """Wait until the jobs of a sweep that began at `since` have ended, and return their rows."""
         ended = clock.now()

@@ -79,7 +79,7 @@ class JobWatch:
         self.until = min(self.until, clock.now())
 
     def continued(self) -> JobWatch:
-        """Return a watch for a step after the end of the ledger, which must not see that step's jobs."""
+        """Return a watch for a step after the end of the ledger. Both know the same tasks and pauses."""
         later = copy.copy(self)
         later.until = math.inf
         return later

@@ -16,6 +16,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.checks.release.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.release.judging.views import audit_from, despite_shortage
+from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepAttempt, SweepMember
 from pytest_swarm.checks.release.observers.registry import OBSERVERS
 from pytest_swarm.checks.release.probes.crawl.twins import Twins, TwinSource
@@ -47,7 +48,8 @@ class ReleaseSweeps:
         self._observers = [stack.observer(kind) for kind in OBSERVERS]
         self._steps = [kind(self) for kind in STEPS]
         self._members: list[SweepMember] = [*self._steps, *self.probes, *self._observers]
-        self._trials = Trials(stack.table, self._observers, files.limit_factor, self._is_stuck)
+        tables = stack.observer(BackgroundWork).brokers.tables
+        self._trials = Trials(stack.table, self._observers, files.limit_factor, self._is_stuck, tables.mark)
         self._guard = FaultGuard(stack, self._withdraw)
         self._first_row = 0
         """The index of the first row of the latest series of runs of the tasks."""

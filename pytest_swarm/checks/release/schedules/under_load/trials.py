@@ -41,12 +41,17 @@ class Trials:
         observers: Sequence[SweepObserver],
         limit_factor: int,
         is_stuck: Callable[[float], bool],
+        mark: Callable[[], float],
     ) -> None:
-        """`is_stuck` says whether a run that began at some moment is overdue, and the load has failed meanwhile."""
+        """`is_stuck` says whether a run that began at some moment is overdue, and the load has failed meanwhile.
+
+        `mark` returns a time that no later job precedes.
+        """
         self._table = table
         self._observers = observers
         self._max_seconds = MAX_SECONDS * limit_factor
         self._is_stuck = is_stuck
+        self._mark = mark
         self._began = 0.0
         self.seconds = 0.0
 
@@ -89,10 +94,8 @@ class Trials:
     ) -> ProbeResult:
         if probe.runs_tasks and self.seconds + time.monotonic() - self._began > self._max_seconds:
             raise SweepTooLong(f"the sweeps had taken {self._max_seconds:g} s")
-        began = clock.now()
+        began = self._mark() if probe.runs_tasks else clock.now()
         earlier = len(self._table)
-        for observer in self._observers if probe.runs_tasks else ():
-            observer.before_attempt()
         result = send()
         self.append(scene, result.rows)
         if result.awaits_work:

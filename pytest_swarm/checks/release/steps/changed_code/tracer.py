@@ -22,7 +22,6 @@ from pytest_swarm.checks.release.steps.changed_code.traces import Traces, runtim
 from pytest_swarm.checks.release.steps.step import LaterStep, SweptRelease
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
-from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -169,8 +168,7 @@ class Tracer(LaterStep):
         schedulers = set(map(jobs.producer_of, jobs.deliveries))
         unobserved = (self._roles.unobserved - schedulers) & self._runtimes.keys()
         for _ in range(_MAX_SWEEPS):
-            since = clock.now()
-            jobs.refresh()  # a row has the time of the reading before it
+            since = jobs.brokers.tables.mark()
             self._exercise(target)
             time.sleep(JOB_SECONDS if unobserved else _POLL_SECONDS)
             diverted = wait_until(have_ended, what="the jobs", timeout=_JOBS_SECONDS, interval=_POLL_SECONDS)

@@ -84,7 +84,7 @@ class ServerStops:
         blueprint = Blueprint(f"a copy of {self._servers[0]}", path, new=self._new)
         with self._stage.enter(blueprint) as site:
             assert site.servers is not None
-            self._effects.read()  # a row has the time of the reading before it
+            self._tables.mark()
             self._files.cause_jobs(site.address)
             for name in self._servers:
                 grace = stop_grace_seconds(self._stage.spec_of(name, blueprint))

@@ -347,7 +347,8 @@ class Site:
             self.enqueued.append(("redis", Job(number, number, "mail", Fate(fate), since, now, now, consumer=worker)))
 
     def _read_tables(self):
-        self.read_at = self.advance() if self.has_table_queue else 0.0
+        self.read_at = clock.now()
+        return self.read_at
 
     def _stop_workers(self, *arguments):
         seen = {"signal": "SIGTERM", "grace_seconds": 10, "exit_seconds": 2, "handles_signal": True}
@@ -372,7 +373,7 @@ class Site:
         brokers.flushes = dict
         brokers.services = {"redis"}
         brokers.jobs = self.enqueued.copy
-        brokers.tables = Fake(is_searching=False, names=[], refreshed=self._read_tables)
+        brokers.tables = Fake(is_searching=False, names=[], mark=self._read_tables)
         brokers.reached_limits = []
         brokers.consumers = lambda: {"old": 0.0}
         tasks = Fake(

@@ -90,6 +90,13 @@ class TableWatch:
         for database in self._probes:
             self._request(database, {"paused": is_paused})
 
+    def mark(self) -> float:
+        """Return a time that no later row precedes. A row has the time of the reading before it, so this reads."""
+        now = clock.now()
+        for database in self._probes:
+            self._request(database, {})
+        return now
+
     def read(self) -> dict[str, Activity]:
         """Return what has happened to the followed tables, without those of a database that has had a problem."""
         self.activity = {}

@@ -54,10 +54,11 @@ class SimulatedRelease:
         patch.setattr(clock, "now", lambda: self.time)
         waiting = functools.partial(job_effects.wait_until, clock=clock.now, sleep=lambda _: self.sleep(3))
         patch.setattr(job_effects, "wait_until", waiting)
+        patch.setattr(job_effects, "sleep", self.sleep)
         patch.setattr(job_effects, "in_background", at_once)
         patch.setattr(job_effects, "pause", lambda _: setattr(self, "backlog", []))
         patch.setattr(job_effects, "resume", self.resume)
-        self.effects = job_effects.JobEffects(None, Fake(containers=list), self.order, 1)
+        self.effects = job_effects.JobEffects(Fake(mark=clock.now), Fake(containers=list), self.order, 1)
         self.effects.read = self.read
         self.effects.writes_elsewhere = lambda: False
 

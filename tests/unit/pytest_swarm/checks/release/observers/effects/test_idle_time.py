@@ -7,7 +7,7 @@ from tests.unit.pytest_swarm.checks.release.observers.effects.simulated_release 
 
 def test_the_jobs_of_a_sleeping_worker_are_not_those_of_a_scheduler(monkeypatch):
     release = SimulatedRelease(monkeypatch, seed=0, delay=lambda _: 5)
-    release.effects._tables = Fake(activity={"invoices": Fake(added=release.invoices)})
+    release.effects._tables.activity = {"invoices": Fake(added=release.invoices)}
     release.order()
     scheduled = release.time + 25
     release.invoices.append(scheduled)

@@ -15,7 +15,7 @@ from pytest_swarm.checks.release.stages.swarm import stage
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
 from pytest_swarm.checks.release.steps.changed_code import coverage, tracer
 from pytest_swarm.checks.release.steps.changed_code.coverage import HookReports
-from pytest_swarm.runtime import waiting
+from pytest_swarm.runtime import clock, waiting
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.git_diffs import Hunk
@@ -67,6 +67,7 @@ class TracedStack:
         cluster.node_ids = lambda: {"n1": "id"}
         roles = Fake(workers={"worker"}, both=set(), unobserved=set(self.unobserved))
         jobs = Fake(refresh=lambda: self.jobs, deliveries=[], add_copy=lambda *_: None, producer_of=id)
+        jobs.brokers = Fake(tables=Fake(mark=clock.now))
         release = Fake(services=services, changes=changes, added={}, names=("main", "next"))
         stack = mock.Mock(cluster=cluster, release=release, why_untested=lambda _: self.obstacle)
         stack.observer = lambda _: Fake(roles=roles, jobs=Fake(continued=lambda: jobs))
@@ -120,7 +121,7 @@ class TracedStack:
         self.ran["web"] += self.server
         if "worker" in self.ran:
             is_copy = len(self.jobs) >= self.diverted_sweeps
-            job = Fake(enqueued=tracer.clock.now(), taken=time.time())
+            job = Fake(enqueued=clock.now(), taken=time.time())
             worker = Fake(is_copy=is_copy)
             self.jobs.append(Fake(job=job, is_due=True, service="worker", worker=worker, fate=self.job_fate))
             self.ran["worker"] += self.worker if is_copy else ()
