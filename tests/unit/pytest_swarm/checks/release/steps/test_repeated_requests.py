@@ -6,7 +6,7 @@ from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.checks.release.steps.experiments.in_twins import repeat_requests
 from swarm_loadgen.sweep.messages import Generated, Offer
-from tests.unit.pytest_swarm.checks.release.scripted_stack import record
+from tests.unit.pytest_swarm.checks.release.scripted_locust import record
 
 
 def test_a_form_that_a_twin_does_not_offer_is_no_attempt():

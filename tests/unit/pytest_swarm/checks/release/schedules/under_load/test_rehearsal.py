@@ -26,7 +26,8 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.sweep.messages import Step
-from tests.unit.pytest_swarm.checks.release.scripted_stack import nothing, record
+from tests.unit.pytest_swarm.checks.release.scripted_locust import record
+from tests.unit.pytest_swarm.checks.release.scripted_stack import nothing
 from tests.unit.pytest_swarm.verdict.releases import MIGRATION, UPDATE, of_one_service, release
 
 NAMES = ("proxy", "api", "stock", "db")

@@ -10,7 +10,7 @@ from pytest_swarm.checks.release.probes.locust.control import ControlSweep
 from pytest_swarm.checks.release.probes.locust.spans import Spans
 from swarm_loadgen.record import Shape
 from swarm_loadgen.sweep.messages import Step
-from tests.unit.pytest_swarm.checks.release.scripted_stack import record
+from tests.unit.pytest_swarm.checks.release.scripted_locust import record
 
 ONE_REPLICA = {"Replicated": {"Replicas": 1}}
 

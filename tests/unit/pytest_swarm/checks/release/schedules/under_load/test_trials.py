@@ -7,7 +7,8 @@ from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.release.probes.locust import tasks
 from pytest_swarm.checks.release.schedules.under_load import trials
 from pytest_swarm.checks.release.stages.swarm.call_graph import Call
-from tests.unit.pytest_swarm.checks.release.scripted_stack import TASKS, record
+from tests.unit.pytest_swarm.checks.release.scripted_locust import record
+from tests.unit.pytest_swarm.checks.release.scripted_stack import TASKS
 
 STATES = (State.MIGRATED, State.NEW, State.OLD_WORKERS, State.OLD_WEB)
 
