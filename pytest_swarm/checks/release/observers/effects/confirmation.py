@@ -54,6 +54,7 @@ class Confirmation:
         if self._doubts(DOUBLED):
             self._repeat(set_up, State.OLD_COPIES, lambda _: not self._doubts(DOUBLED))
         self._confirm_losses(set_up, [state for state in REPEATABLE if state in states])
+        self._effects.await_sleepers()  # a round may have ended before its jobs
 
     def _lacks_effects(self) -> bool:
         return any(share.part for each in self.rates() for share in each.seen.values())

@@ -133,6 +133,10 @@ class JobEffects:
     def settle(self, since: float, *, until_first: bool = False) -> None:
         _wait(lambda: self.is_settled(since) or (until_first and self.has_any(since)), self._redelivery_seconds)
 
+    def await_sleepers(self) -> None:
+        """Wait for all missing effects, until even a worker that sleeps between its polls would have written one."""
+        _wait(lambda: self.is_settled(0.0, _SLEEP_SECONDS), self._redelivery_seconds)
+
     def cause(self, is_enough: Callable[[float], bool], sweeps: int, sweep: Callable[[], None] | None = None) -> float:
         """Cause jobs until `is_enough`, which gets the time of the first sweep. Return that time."""
         since = self._tables.mark()
@@ -200,7 +204,7 @@ class JobEffects:
             if not (earlier := len(missing())):
                 return True
             since = self.cause(lambda _: True, 1)
-            _wait(lambda: self.is_settled(0.0, _SLEEP_SECONDS), self._redelivery_seconds)
+            self.await_sleepers()
             added = len(missing()) - earlier
             return self.has_any(since) and (not added or (added > 0 and next(partial) >= _PARTIAL_ROUNDS))
 

@@ -141,3 +141,12 @@ def test_effects_that_were_ahead_only_once_need_two_rounds(monkeypatch):
     release = SimulatedRelease(monkeypatch, 0, new=lambda each: 1 + (each.state is State.NEW and each.backlog is None))
 
     assert (release.run().failed, len(release.effects.rounds)) == (set(), 2)
+
+
+def test_the_jobs_of_the_last_round_are_not_missing_because_their_worker_is_asleep(monkeypatch):
+    def asleep_in_rounds(release):
+        return 0 if release.backlog is None else 10
+
+    release = SimulatedRelease(monkeypatch, 0, old=loses(State.UPDATE, [3]), delay=asleep_in_rounds).run()
+
+    assert release.count.rows - release.count.done == 1

@@ -71,6 +71,16 @@ def test_a_state_of_the_release_without_any_effect_is_untested(learned):
     assert [(row.state, row.weight) for row in own.last_rows(Audits())] == [(State.NEW, Weight.GAP)]
 
 
+def test_the_effects_are_counted_after_the_last_job_of_the_ledger(learned):
+    own, background = learned()
+    background.jobs.end = own.effects.ledger_ends
+
+    own.conclude(None)
+
+    steps = [name for name, *_ in own.effects.method_calls if name in ("settle", "ledger_ends", "read")]
+    assert steps == ["settle", "ledger_ends", "read"]
+
+
 def test_other_effects_and_repeated_jobs_only_warn(learned):
     own, _ = learned(effects_at=[2, 4])
     count = EffectCount(source="orders", table="mails", rows=9, done=4, lost={}, has_changed=True)
