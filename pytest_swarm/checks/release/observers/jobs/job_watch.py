@@ -75,8 +75,10 @@ class JobWatch:
         return self.deliveries
 
     def end(self) -> None:
-        self.refresh()
-        self.until = min(self.until, clock.now())
+        """End the ledger, once: a job that ended later would seem to lack the effect that was counted before."""
+        if self.until == math.inf:
+            self.refresh()
+            self.until = clock.now()
 
     def continued(self) -> JobWatch:
         """Return a watch for a step after the end of the ledger. Both know the same tasks and pauses."""

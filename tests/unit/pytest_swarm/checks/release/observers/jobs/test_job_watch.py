@@ -41,3 +41,16 @@ def test_a_later_step_sees_the_jobs_that_the_ended_ledger_leaves_out(monkeypatch
 
     assert [each.job.number for each in watch.continued().refresh()] == [1]
     assert watch.refresh() == []
+
+
+def test_a_job_that_was_running_at_the_end_of_the_ledger_stays_so(monkeypatch):
+    monkeypatch.setattr(job_watch, "ReleaseTasks", lambda _: mock.Mock(tasks={}, clients={}, mentions={}))
+    fates = [Fate.RUNNING, Fate.FINISHED]
+    brokers = SimpleNamespace(consumers=dict, services=set())
+    brokers.jobs = lambda: [("redis", Job(1, 1, "mail", fates.pop(0), 1.0, 2.0))]
+    watch = job_watch.JobWatch(None, brokers, lambda _: State.NEW)
+
+    watch.end()
+    watch.end()
+
+    assert [each.job.fate for each in watch.deliveries] == [Fate.RUNNING]
