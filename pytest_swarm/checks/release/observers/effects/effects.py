@@ -124,10 +124,14 @@ def effects_among(tables: Mapping[str, Activity], resumed: float, until: float) 
     return found
 
 
-def _misfit(effect: JobEffect) -> tuple[bool, int, int]:
-    """Jobs that still wait make the true source lack effects, whereas a false one may break even by chance."""
-    difference = abs(len(effect.rows) * effect.ratio - len(effect.effects))
-    return effect.has_run_ahead(math.inf), difference, len(effect.source)
+def _misfit(effect: JobEffect) -> tuple[int, int]:
+    """Count the effects without an earlier row and the rows without a later effect, which a total would offset."""
+    rows = [(time, -effect.ratio) for time in effect.rows]
+    effects = [(time + _READING_SECONDS, 1) for time in effect.effects]
+    leads = list(itertools.accumulate((change for _, change in sorted([*rows, *effects])), initial=0))
+    uncaused = max(leads)
+    lacking = uncaused - leads[-1]
+    return uncaused + lacking, len(effect.source)
 
 
 def _groups_of(sources: Mapping[str, Sequence[float]]) -> Iterator[tuple[str, Sequence[float]]]:

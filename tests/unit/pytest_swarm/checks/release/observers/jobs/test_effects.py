@@ -73,6 +73,18 @@ def test_a_source_that_only_breaks_even_at_the_end_is_not_chosen():
     assert [each.source for each in effects_among(tables, 10, 20)] == ["comments and tickets"]
 
 
+def test_a_scheduler_does_not_make_a_source_win_that_lacks_many_effects():
+    later = range(21, 41)
+    reminders = [30, 30, 45, 45]
+    tables = {
+        "tickets": Activity([8, 9, *later], held=2),
+        "comments": Activity([8, 8, 9, 9, *later], held=4),
+        "mails": Activity(sorted([11, 11, 12, 12, *later, *reminders])),
+    }
+
+    assert [each.source for each in effects_among(tables, 10, 20)] == ["comments"]
+
+
 def test_a_table_that_requests_write_is_no_effect():
     assert effects_among({"orders": Activity([8, 9], held=2), "lines": Activity([9, 11], held=1)}, 10, 20) == []
 
