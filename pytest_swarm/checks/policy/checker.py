@@ -75,9 +75,11 @@ def _minimum(history: History, updates: Sequence[SlotUpdate], at_first: int) -> 
 
 
 def _first_count(history: History) -> float:
-    """Return when the load began, or the service's very first poll if that came later."""
+    """Return when the load began, or the next poll if that shows tasks which may have been running by then."""
     first_poll = [each.time for each in history.transitions[:1] if not each.unseen_seconds]
-    return max([history.began, *first_poll])
+    runs = [each for each in history.transitions if each.state == "running" and each.unseen_seconds <= BLIND_SECONDS]
+    maybe_earlier = [each.time for each in runs if each.time - each.unseen_seconds < history.began]
+    return max([history.began, *first_poll, *maybe_earlier])
 
 
 def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolation:

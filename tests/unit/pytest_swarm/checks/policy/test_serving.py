@@ -38,6 +38,14 @@ def test_the_count_begins_with_the_service_s_first_poll():
     assert check_history(history(old("a1"), [second]), ()).serving == ((0.0, 1), (5.0, 2))
 
 
+@pytest.mark.parametrize(("polled", "fewest"), [(0.05, 1), (1.5, 0)], ids=["first poll", "later poll"])
+def test_a_task_that_the_load_s_first_poll_finds_running_has_left_no_outage(polled, fewest):
+    created, started, run = new("a1", -5.0, -4.0, polled)
+    run = dataclasses.replace(run, unseen_seconds=1.0)
+
+    assert check_history(history([created, started, run]), ()).fewest_serving == fewest
+
+
 def test_an_outage_lasts_until_a_task_serves():
     counts = [ServingCount(0.0, 0), ServingCount(5.0, 1), ServingCount(8.0, 0)]
 
