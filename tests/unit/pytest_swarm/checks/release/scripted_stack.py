@@ -278,7 +278,7 @@ class Site:
     def _replace_the_cluster(self):
         replace = self.patch.setattr
         brokers = Fake(problems=self.unread, pushing={}, withhold_jobs=nothing, close=nothing)
-        brokers.begin_period = self._read_tables
+        brokers.begin_period = lambda: setattr(self, "read_at", self.time)
         brokers.queues = lambda **_: self.queues(self.live)
         brokers.flushes = dict
         brokers.services = {"redis"}
