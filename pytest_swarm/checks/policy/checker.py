@@ -75,9 +75,10 @@ def _minimum(history: History, updates: Sequence[SlotUpdate], at_first: int) -> 
 
 
 def _first_count(history: History) -> float:
-    """Return when the load began, or the next poll if that shows tasks which may have been running by then."""
+    """Return when the load began, or its first poll if that shows tasks which may have been serving by then."""
     first_poll = [each.time for each in history.transitions[:1] if not each.unseen_seconds]
-    runs = [each for each in history.transitions if each.state == "running" and each.unseen_seconds <= BLIND_SECONDS]
+    polled = [each for each in history.transitions if each.unseen_seconds <= BLIND_SECONDS]
+    runs = [each for each in polled if each.state == each.desired == "running"]
     maybe_earlier = [each.time for each in runs if each.time - each.unseen_seconds < history.began]
     return max([history.began, *first_poll, *maybe_earlier])
 

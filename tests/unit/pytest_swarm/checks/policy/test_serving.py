@@ -46,6 +46,10 @@ def test_a_task_that_the_load_s_first_poll_finds_running_has_left_no_outage(poll
     assert check_history(history([created, started, run]), ()).fewest_serving == fewest
 
 
+def test_a_task_that_the_load_s_first_poll_finds_withdrawn_does_not_delay_the_count():
+    assert check_history(history(old("a1", 0.05), old("a2")), ()).serving[0] == (0.0, 2)
+
+
 def test_an_outage_lasts_until_a_task_serves():
     counts = [ServingCount(0.0, 0), ServingCount(5.0, 1), ServingCount(8.0, 0)]
 
