@@ -77,13 +77,20 @@ class JobEffect(NamedTuple):
     def slack(self, until: float) -> int:
         return 0 if self.table == self.source else sum(time < until for time in self.rows) // _ROWS_PER_EXTRA
 
+    def leads(self, delay: float = 0.0) -> Iterator[tuple[float, int]]:
+        """Yield the time of each row and effect, and how far the effects are then ahead. `delay` postpones them."""
+        rows = [(time, -self.ratio) for time in self.rows]
+        effects = [(time + delay, 1) for time in self.effects]
+        lead = 0
+        for time, change in sorted([*rows, *effects]):
+            lead += change
+            yield time, lead
+
     def extras(self) -> list[float]:
         """Return the effects that no row has caused: each has put them further ahead than ever."""
-        events = sorted([*((time, -self.ratio) for time in self.rows), *((time, 1) for time in self.effects)])
         found: list[float] = []
         lead = 0
-        for time, change in events:
-            lead += change
+        for time, lead in self.leads():
             if lead > len(found):
                 found.append(time)
         return found[len(found) - max(lead, 0) :]
@@ -126,9 +133,7 @@ def effects_among(tables: Mapping[str, Activity], resumed: float, until: float) 
 
 def _misfit(effect: JobEffect) -> tuple[int, int]:
     """Count the effects without an earlier row and the rows without a later effect, which a total would offset."""
-    rows = [(time, -effect.ratio) for time in effect.rows]
-    effects = [(time + _READING_SECONDS, 1) for time in effect.effects]
-    leads = list(itertools.accumulate((change for _, change in sorted([*rows, *effects])), initial=0))
+    leads = [0, *(lead for _, lead in effect.leads(_READING_SECONDS))]
     uncaused = max(leads)
     lacking = uncaused - leads[-1]
     return uncaused + lacking, len(effect.source)

@@ -208,8 +208,7 @@ class JobEffects:
             added = len(missing()) - earlier
             return self.has_any(since) and (not added or (added > 0 and next(partial) >= _PARTIAL_ROUNDS))
 
-        if missing():
-            self.settle(0.0)
+        self.settle(0.0)  # a job that explains a missing row may still be running
         if not (rows := missing()):
             return
         # A job may wait for later ones, as in a batch.
@@ -219,6 +218,7 @@ class JobEffects:
         if is_only_witness and not _wait(is_decided, seconds):
             self.reached_limits.append(f"the workers did not catch up with their jobs within {seconds:g} s")
             self.abandon()
+        self.settle(0.0)
 
     def unrequested(self) -> dict[str, Sequence[float]]:
         """Return when each table got the rows that no request is known to have caused."""

@@ -117,7 +117,6 @@ class EffectsObserver(SweepObserver, JobWitness):
             return
         background.periods[State.WORKER_STOP] = self._began(State.WORKER_STOP), clock.now()
         effects.conclude(lambda: self._explained(self._jobs.refresh()), is_only_witness=bool(self._unread))
-        effects.settle(0.0)  # a job that explains a missing row may still be running
         self._jobs.end()
         effects.read()  # a job that has just ended no longer explains its row
         self._surpluses = list(effects.surpluses(self._jobs.first_pause, self._began(State.WORKER_STOP)))

@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from pytest_swarm.checks.release.observers.jobs.brokers import table_queues
@@ -93,16 +93,14 @@ class TableWatch:
     def mark(self) -> float:
         """Return a time that no later row precedes. A row has the time of the reading before it, so this reads."""
         now = clock.now()
-        for database in self._probes:
-            self._request(database, {})
+        self._refresh(self._probes)
         return now
 
     def read(self) -> dict[str, Activity]:
         """Return what has happened to the followed tables, without those of a database that has had a problem."""
         self.activity = {}
-        for database in self._probes:
-            tables = self._request(database, {}).tables
-            for name, activity in tables.items() if database.service not in self.problems else ():
+        for database, report in self._refresh(self._probes).items():
+            for name, activity in report.tables.items() if database.service not in self.problems else ():
                 is_own = self._owners.get(name_of(name), (database, name)) == (database, name)
                 shown = name_of(name if is_own else f"{database.service}/{database.name}/{name}")
                 self._owners[shown] = database, name
@@ -140,8 +138,7 @@ class TableWatch:
         if self.is_searching:
             return []
         with_queues = [database for database in self._probes if self._queues_in(database)]
-        for database in with_queues:
-            self._request(database, {})
+        self._refresh(with_queues)
         return [self._probes[database] for database in with_queues]
 
     def queues(self) -> Iterator[tuple[str, str, QueueState]]:
@@ -181,6 +178,9 @@ class TableWatch:
         client, environment = lasting_client(known.server, database.name)
         command = container.exec_command(client, environment)
         return container, {"dialect": known.server.dialect, "command": command, "environment": environment}
+
+    def _refresh(self, databases: Iterable[_Database]) -> dict[_Database, Report]:
+        return {database: self._request(database, {}) for database in databases}
 
     def _request(self, database: _Database, request: Mapping[str, object]) -> Report:
         with self._reading(database):

@@ -77,8 +77,8 @@ def test_the_effects_are_counted_after_the_last_job_of_the_ledger(learned):
 
     own.conclude(None)
 
-    steps = [name for name, *_ in own.effects.method_calls if name in ("settle", "ledger_ends", "read")]
-    assert steps == ["settle", "ledger_ends", "read"]
+    steps = [name for name, *_ in own.effects.method_calls if name in ("conclude", "ledger_ends", "read")]
+    assert steps == ["conclude", "ledger_ends", "read"]
 
 
 def test_other_effects_and_repeated_jobs_only_warn(learned):
