@@ -8,7 +8,7 @@ from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.stack.release import update_timeout
+from pytest_swarm.stack.rollout import update_timeout
 
 
 @dataclasses.dataclass(frozen=True)

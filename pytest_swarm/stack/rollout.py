@@ -7,6 +7,7 @@ import dataclasses
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 
+from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import Goal, SwarmAccess
@@ -63,6 +64,11 @@ def recorded(
     if result[0].outcome is OperationOutcome.COMPLETED:
         for step in steps:
             swarm._verify_image(Goal(step.service, step.image, is_rollback=kind is OperationKind.ROLLBACK))
+
+
+def update_timeout(service: Service) -> float:
+    """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
+    return min(service.longest_update(), MAX_LOAD_SECONDS)
 
 
 def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float, disturbance: Disturbance) -> None:

@@ -25,8 +25,9 @@ from pytest_swarm.session.clusters import existing_swarm
 from pytest_swarm.stack.members import running_member
 from pytest_swarm.stack.port_discovery import discover_port
 from pytest_swarm.stack.preparation import prepare
-from pytest_swarm.stack.release import Release, update_timeout
+from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_plan import repository_of
+from pytest_swarm.stack.rollout import update_timeout
 
 
 @contextlib.contextmanager

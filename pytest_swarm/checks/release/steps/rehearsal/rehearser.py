@@ -33,7 +33,8 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.copies import SwarmCopy, logged_error
-from pytest_swarm.stack.release import Release, update_timeout
+from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.rollout import update_timeout
 from swarm_loadgen.sweep.messages import Step
 
 _PAUSE_SECONDS = 0.2
