@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import sys
 from collections.abc import Callable
@@ -16,12 +17,31 @@ from tests.support import forked
 NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio", "rerunfailures", "syrupy")
 
 
+PRELOADED = (
+    "docker",
+    "execnet",
+    "pytest_swarm.cluster.local",
+    "pytest_swarm.measure.service_target",
+    "pytest_swarm.plugin.ending",
+    "pytest_swarm.plugin.measuring",
+    "pytest_swarm.plugin.shutdown",
+    "pytest_swarm.report.page",
+)
+"""pytester unloads what an inner run has imported. Importing these again would take most of each run."""
+
+
 def _may_be_loaded(package: metadata.Distribution) -> bool:
     return any(entry.group == "pytest11" and entry.name not in NOT_NEEDED for entry in package.entry_points)
 
 
 WITH_PLUGINS = list(filter(_may_be_loaded, metadata.distributions()))
 """pytest scans every installed package for plugins twice, which takes a third of a short run."""
+
+
+@pytest.fixture(scope="session", autouse=True)
+def preloaded_modules() -> None:
+    for name in PRELOADED:
+        importlib.import_module(name)
 
 
 @pytest.fixture(autouse=True)
