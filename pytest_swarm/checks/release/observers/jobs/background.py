@@ -175,7 +175,7 @@ class BackgroundWork(SweepObserver):
         yield from self.queues.rows()
         left = [each for each in self.jobs.deliveries if each.job.number not in self._counted]
         left = [each for each in left if not (_is_late_retry(each) or self._stack.timeline.disturbances(*_span(each)))]
-        yield from rows.of_others(left, {each.job.number for each in self.jobs.overdue()})
+        yield from rows.of_others(left, {each.job.number for each in self.jobs.doubtful()})
         yield from rows.of_queues(self.jobs.deliveries)
         for name, stop in self.stops.items():
             yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]

@@ -90,6 +90,10 @@ class JobWatch:
         """Return the jobs that should have ended by the latest read."""
         return unended.overdue(self.deliveries, self._read_at)
 
+    def doubtful(self) -> list[Delivery]:
+        """Return the jobs that are overdue, or may have been lost."""
+        return [*self.overdue(), *unended.maybe_lost(self.deliveries, self._read_at)]
+
     def add_copy(self, service_id: str, name: str) -> None:
         self._tasks.copies[service_id] = name
 

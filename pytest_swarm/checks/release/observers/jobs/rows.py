@@ -46,7 +46,7 @@ def of_sweep(
             yield _unfinished(state, each, Weight.SAMPLE)
 
 
-def of_others(deliveries: Iterable[Delivery], overdue: Collection[int]) -> Iterator[Row]:
+def of_others(deliveries: Iterable[Delivery], doubtful: Collection[int]) -> Iterator[Row]:
     """Yield the rows for jobs that no sweep has judged: lost ones, late or unrepeatable failures, and doubts."""
     for each in deliveries:
         if each.fate is Fate.LOST:
@@ -56,7 +56,7 @@ def of_others(deliveries: Iterable[Delivery], overdue: Collection[int]) -> Itera
             yield failure(state, stop_of(each.service), LOST, example, Weight.PROOF)
         elif each.fate.is_failure:
             yield _failure(each.state, each, Weight.HINT)
-        elif each.job.number in overdue or _may_be_lost(each):
+        elif each.job.number in doubtful:
             yield _unfinished(each.state, each, Weight.HINT)
         elif each.is_set_aside:
             text = f"put a job into {each.job.place}, where none ended before the release"
@@ -111,11 +111,6 @@ def _queue(name: str) -> Subject:
 def _step_of(lost: Delivery) -> State:
     is_rolled_back = lost.version == "new" and lost.state in (State.NEW, State.ROLLBACK)
     return State.ROLLBACK if is_rolled_back else State.UPDATE
-
-
-def _may_be_lost(delivery: Delivery) -> bool:
-    """Whether a job is open on an unidentified worker, which the step may have stopped."""
-    return delivery.is_open and delivery.is_due and delivery.worker is None and delivery.state.is_step
 
 
 def _unfinished(state: State, delivery: Delivery, weight: Weight) -> Row:

@@ -25,14 +25,19 @@ def overdue(deliveries: Sequence[Delivery], read_at: float) -> list[Delivery]:
         control = [_held_seconds(each, read_at) for each in own if each.state is State.OLD]
         # The update may have cut the control's long jobs short, so their duration is not known.
         if max(control, default=math.inf) < _LONG_SECONDS:
-            longest = max(
-                (_held_seconds(each, read_at) for each in own if each.fate is Fate.FINISHED), default=math.inf
-            )
+            longest = max(_durations(own, read_at), default=math.inf)
             limit = max(_LONG_SECONDS, _MARGIN * longest)
             # A worker that stops keeps its prefetched jobs until it exits.
             unended = [each for each in own if _is_unended(each) and (each.is_open or not each.state.is_step)]
             found += [each for each in unended if _held_seconds(each, read_at) > limit]
     return found
+
+
+def maybe_lost(deliveries: Sequence[Delivery], read_at: float) -> list[Delivery]:
+    """Return the open jobs of unidentified workers, which a step may have stopped, if no finished job took as long."""
+    longest = {queue: max(_durations(own, read_at), default=0.0) for queue, own in _by_queue(deliveries).items()}
+    unowned = [each for each in deliveries if each.is_open and each.is_due and not each.worker and each.state.is_step]
+    return [each for each in unowned if _held_seconds(each, read_at) > longest.get(each.job.queue, 0.0)]
 
 
 def stuck(late: Sequence[Delivery]) -> list[Delivery]:
@@ -72,6 +77,10 @@ def _by_queue(deliveries: Sequence[Delivery]) -> dict[str, list[Delivery]]:
 def _is_unended(delivery: Delivery) -> bool:
     """Whether the job is open, or was until its worker stopped. A lost job has a row of its own."""
     return delivery.fate is Fate.RETURNED or (delivery.is_open and delivery.fate is not Fate.LOST)
+
+
+def _durations(deliveries: Sequence[Delivery], read_at: float) -> list[float]:
+    return [_held_seconds(each, read_at) for each in deliveries if each.fate is Fate.FINISHED]
 
 
 def _held_seconds(delivery: Delivery, read_at: float) -> float:

@@ -73,16 +73,15 @@ def test_one_lost_job_fails_the_step_that_stopped_its_worker(state, worker, step
 
 
 @pytest.mark.parametrize(
-    ("job", "overdue", "symptom"),
+    ("job", "doubtful", "symptom"),
     [
         (delivery("failed"), (), FAILED_JOB),
         (delivery("running", is_open=True), {1}, UNFINISHED),
-        (delivery("running", State.UPDATE, None, is_open=True), (), UNFINISHED),
         (delivery("unknown", ends_elsewhere=True), (), ELSEWHERE),
     ],
 )
-def test_a_job_that_no_sweep_has_repeated_only_warns(job, overdue, symptom):
-    assert kinds(rows.of_others([job], overdue)) == [(job.state, symptom, Weight.HINT)]
+def test_a_job_that_no_sweep_has_repeated_only_warns(job, doubtful, symptom):
+    assert kinds(rows.of_others([job], doubtful)) == [(job.state, symptom, Weight.HINT)]
 
 
 @pytest.mark.parametrize(
@@ -95,7 +94,16 @@ def test_a_job_that_no_sweep_has_repeated_only_warns(job, overdue, symptom):
     ],
 )
 def test_a_job_that_no_step_can_have_cut_raises_no_doubt(job):
+    assert unended.maybe_lost([job], TAKEN + 60) == []
     assert list(rows.of_others([job], ())) == []
+
+
+@pytest.mark.parametrize(("others", "held", "is_doubtful"), [([4], 3, False), ([4], 5, True), ([], 1, True)])
+def test_an_open_job_of_a_step_may_be_lost_once_it_has_outlasted_the_others(others, held, is_doubtful):
+    running = delivery("running", State.UPDATE, None, is_open=True)
+    finished = [delivery("finished", State.OLD, OLD, seconds=seconds) for seconds in others]
+
+    assert unended.maybe_lost([*finished, running], TAKEN + held) == [running] * is_doubtful
 
 
 def test_a_queue_is_untested_until_one_of_its_jobs_has_ended():
