@@ -19,6 +19,7 @@ _PLACE = re.compile(
 _ESCAPED = re.compile(r"\\+([nt/\"])")
 _LIBRARY = re.compile(
     r"(?:^|/)(?:node_modules|vendor|gems|dist-packages|pkg/mod|\.cargo|rustc|(?:local/go|lib/go[^/]*)/src|lib/(?:python|ruby)[^/]*)/"
+    r"|/usr/share/(?:php|nodejs|gocode)/"  # a distribution's packages; /usr/share/nginx may hold the project
     r"|^(?:net|runtime|database|encoding|reflect|sync)/"  # Go, built with -trimpath
 )
 _OUTERMOST_FIRST = re.compile(rf'{re.escape(TRACEBACK)}|"lineno"')

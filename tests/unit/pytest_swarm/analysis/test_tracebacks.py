@@ -53,6 +53,11 @@ CASES = {
         "#0 /var/www/vendor/laravel/Kernel.php(144): App\\\\Orders->list()\n#1 /var/www/app/Kernel.php(7): handle()",
         ["app/Http/Orders.php:24", "app/Kernel.php:7"],
     ),
+    "a distribution's library": (
+        "TypeError: no total\n#0 /usr/share/php/Illuminate/Kernel.php(129): run()\n"
+        "#1 /usr/share/nginx/html/app/Http/Orders.php(5): handle()",
+        ["app/Http/Orders.php:5"],
+    ),
     "Rails": (
         "NoMethodError (undefined method 'cents' for nil):\n\napp/models/order.rb:3:in 'Order#total'",
         ["app/models/order.rb:3"],
