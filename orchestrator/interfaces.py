@@ -15,6 +15,7 @@ from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.model.node import NodeDescription
 from orchestrator.model.session import Flows, LogFrame, LogRequest, MemoryUse
 from orchestrator.model.task import Task, TaskStatus
+from orchestrator.model.zero_loss import DrainReport
 from orchestrator.state.actions import Action
 from orchestrator.state.cluster_state import ClusterState
 
@@ -263,15 +264,14 @@ class Connections(Protocol):
         process_id: int,
         idle_timeout: float = inf,
         ingress_sockets: Set[tuple[str, int]] = frozenset(),
-        min_request_age: float = 0.0,
         *,
         with_never_idle: bool = True,
     ) -> int:
         """Count the open connections to servers in the process's namespace, including those with unread responses.
 
         A connection does not count if its last request got a response and it has been idle for `idle_timeout` seconds.
-        At one of the `ingress_sockets`, the response alone is enough. A request counts once it has been in flight for
-        `min_request_age` seconds. `with_never_idle` includes the connections that `drain` leaves out.
+        At one of the `ingress_sockets`, the response alone is enough. `with_never_idle` includes the connections that
+        `drain` leaves out.
         """
 
     async def drain(
@@ -280,15 +280,17 @@ class Connections(Protocol):
         idle_timeout: float,
         ingress_sockets: Set[tuple[str, int]],
         is_balancer: Callable[[str], bool],
+        min_request_age: float = 0.0,
     ) -> DrainProgress:
-        """Count like `count_in_flight`, and close keep-alive connections between two requests where that is safe.
+        """Count like `count_in_flight`, and announce the close of keep-alive connections in their responses.
 
-        Only connections from an address for which `is_balancer` holds are closed, or left out because they are never
-        idle. This goes on until `end_drain`, or until the connections are no longer counted.
+        Only connections from an address for which `is_balancer` holds get that, or are left out because they are never
+        idle. This goes on until `end_drain`, or until the connections are no longer counted. A request counts once it
+        has been in flight for `min_request_age` seconds.
         """
 
-    def end_drain(self, process_id: int) -> None:
-        """Leave the process's connections alone from now on. Idempotent."""
+    def end_drain(self, process_id: int) -> DrainReport:
+        """Leave the process's connections alone from now on. A further call reports nothing."""
 
     async def block_new_requests(self, process_id: int) -> None:
         """Block further requests on keep-alive connections on which the namespace's servers have already responded."""

@@ -138,8 +138,8 @@ class NetworkReconciler:
         idle_s = settings.drain_idle_timeout
         if settings.clients_retry:
             # Later requests are blocked until the task has stopped (`task_runner`).
-            count = await self._connections.count_in_flight(process_id, idle_s, ingress, LONG_REQUEST_S)
-            return DrainProgress(self._idle_latch.count_to_report(task_id, count, clock.monotonic()))
+            progress = await self._connections.drain(process_id, idle_s, ingress, lambda _: False, LONG_REQUEST_S)
+            return DrainProgress(self._idle_latch.count_to_report(task_id, progress.in_flight, clock.monotonic()))
         if not settings.drain:
             return DrainProgress(await self._connections.count_in_flight(process_id, idle_s, ingress))
         return await self._connections.drain(process_id, idle_s, ingress, balancer_test(configuration))

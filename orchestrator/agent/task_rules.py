@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from orchestrator.model.replacing import replace
 from orchestrator.model.task import Task, TaskState, TaskStatus
-from orchestrator.model.zero_loss import zero_loss_settings
+from orchestrator.model.zero_loss import DrainReport, zero_loss_settings
 
 WITHDRAWAL_TIMEOUT_S = 20.0
 """How long a stop waits for this node's own load balancers, which the managers no longer wait for."""
@@ -171,6 +171,7 @@ class TaskStateMachine:
         self._report = report
         self._ready_at: float | None = None
         self._has_started = bool(status.process_id)
+        self._drain_clauses: list[str] = []
 
     def step(self) -> Operations:
         """Return the next step. It is safe to cancel: the next call restarts it."""
@@ -193,6 +194,9 @@ class TaskStateMachine:
         status = self.status
         timed_out_status, waiting_status = replace(status, error=reason), replace(status, message=f"starting: {reason}")
         self._set_status(timed_out_status if timed_out else waiting_status)
+
+    def record_drain(self, report: DrainReport) -> None:
+        self._drain_clauses += report.clauses
 
     def record_ports(self, ports: tuple[int, ...]) -> None:
         """Record the task's listening ports for later tasks, and report published ports without a listener."""
@@ -251,7 +255,7 @@ class TaskStateMachine:
 
     def _stop(self) -> Operations:
         yield from self._drain_and_stop()
-        self._observe(_S.SHUTDOWN, "shutdown")
+        self._observe(_S.SHUTDOWN, "; ".join(["shutdown", *self._drain_clauses]))
 
     def _stop_once_released(self) -> Operations:
         """Stop a task that failed its healthcheck. It may still serve requests, so it is drained like any other."""

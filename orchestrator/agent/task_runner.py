@@ -167,7 +167,7 @@ class TaskRunner:
 
     async def _stop(self) -> None:
         # A response that waited for the daemon when the container exits would be lost.
-        self._node.connections.end_drain(self._machine.status.process_id)
+        self._machine.record_drain(self._node.connections.end_drain(self._machine.status.process_id))
         await self._node.engine.stop(self._task)
 
     def _report_wait(self, reason: str, timed_out: bool) -> None:

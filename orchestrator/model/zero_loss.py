@@ -42,6 +42,24 @@ class ZeroLossSettings(Struct, frozen=True):
         return not self.drain_idle_timeout
 
 
+class DrainReport(Struct, frozen=True):
+    """How many of a task's connections got `Connection: close`, and how many were still open when its drain ended."""
+
+    announced: int = 0
+    busy: int = 0
+    idle: int = 0
+
+    @property
+    def clauses(self) -> list[str]:
+        """What the task's status message says of the drain. The plugin reads it."""
+        counts = {
+            f"announced the close of {self.announced}": self.announced,
+            f"stopped waiting for {self.busy} busy": self.busy,
+            f"stopped waiting for {self.idle} idle": self.idle,
+        }
+        return [f"{text} connection{'s' if count > 1 else ''}" for text, count in counts.items() if count]
+
+
 def parse_duration(text: str) -> float:
     """Parse a Go-style duration such as "1m30s" or "500ms" into seconds.
 

@@ -12,7 +12,7 @@ import msgspec
 
 from orchestrator.network.balancing.conntrack import Conntrack
 from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK
-from orchestrator.network.balancing.keep_alive_rules import QUEUE_RULE
+from orchestrator.network.balancing.segment_rules import QUEUE_RULE
 from orchestrator.network.commands import run
 
 Probe = Callable[[], Awaitable[object]]

@@ -34,7 +34,7 @@ _REQUEST = struct.Struct("=BBBxI48x")
 _SOCKET = struct.Struct(">BB2xHH16s16s")
 """Family, state, timer and retransmissions; then local port, remote port, local address, remote address."""
 _QUEUES = struct.Struct("=II")
-_QUEUES_AT, _INODE_AT, _SOCKET_BYTES = 56, 68, 72
+_QUEUES_AT, _SOCKET_BYTES = 56, 72
 _U32 = struct.Struct("=I")
 _UNACKNOWLEDGED, _LAST_DATA_SENT, _LAST_DATA_RECV, _LAST_ACK_RECV, _PACKETS_SENT = 24, 44, 52, 56, 136
 _DATA_PACKETS_RECEIVED, _DATA_PACKETS_SENT = 152, 156
@@ -95,8 +95,7 @@ def parse_socket(body: bytes) -> TcpSocket:
     info = attributes(body[_SOCKET_BYTES:]).get(_INFO, b"")
     activity = _parse_activity(info, body) if len(info) >= _DATA_PACKETS_SENT + _U32.size else None
     local_address, remote_address = unmap_address(local[:length]), unmap_address(remote[:length])
-    (inode,) = _U32.unpack_from(body, _INODE_AT)
-    return TcpSocket(local_address, port, remote_address, SocketState(state), activity, remote_port, inode)
+    return TcpSocket(local_address, port, remote_address, SocketState(state), activity, remote_port)
 
 
 def _parse_activity(info: bytes, body: bytes) -> Activity:

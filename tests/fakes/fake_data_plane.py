@@ -7,6 +7,7 @@ from math import inf
 from orchestrator.interfaces import DrainProgress
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.session import Flows, MemoryUse
+from orchestrator.model.zero_loss import DrainReport
 
 
 class FakeDataPlane:
@@ -106,7 +107,6 @@ class FakeConnections:
         process_id: int,
         idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        min_request_age: float = 0.0,
         *,
         with_never_idle: bool = True,
     ) -> int:
@@ -114,12 +114,13 @@ class FakeConnections:
         idle = sum(idle_for < idle_timeout for idle_for in self.idle.get(process_id, ()))
         return self.open.get(process_id, 0) + idle + (with_never_idle and process_id in self.never_idle)
 
-    async def drain(self, process_id, idle_timeout, known, is_balancer) -> DrainProgress:
+    async def drain(self, process_id, idle_timeout, known, is_balancer, min_request_age=0.0) -> DrainProgress:
         count = await self.count_in_flight(process_id, idle_timeout, known, with_never_idle=False)
         return DrainProgress(count, process_id in self.never_idle)
 
-    def end_drain(self, process_id: int) -> None:
+    def end_drain(self, process_id: int) -> DrainReport:
         self.ended_drains.append(process_id)
+        return DrainReport(busy=int(process_id in self.never_idle))
 
     async def block_new_requests(self, process_id: int) -> None:
         """Complete all in-flight requests in `open` immediately."""

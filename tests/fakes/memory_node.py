@@ -17,6 +17,7 @@ from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import NodeTrust
 from orchestrator.model.session import Flows
 from orchestrator.model.task import Task
+from orchestrator.model.zero_loss import DrainReport
 from orchestrator.pki import authority, roots
 from orchestrator.pki.authority import NodeIdentity
 from tests.fakes.fake_data_plane import FakeMemory
@@ -66,17 +67,16 @@ class OpenConnections:
         process_id: int,
         idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        min_request_age: float = 0.0,
         *,
         with_never_idle: bool = True,
     ) -> int:
         return 0
 
-    async def drain(self, process_id, idle_timeout, known, is_balancer) -> DrainProgress:
+    async def drain(self, process_id, idle_timeout, known, is_balancer, min_request_age=0.0) -> DrainProgress:
         return DrainProgress(await self.count_in_flight(process_id, idle_timeout, known))
 
-    def end_drain(self, process_id: int) -> None:
-        """No-op."""
+    def end_drain(self, process_id: int) -> DrainReport:
+        return DrainReport()
 
     async def block_new_requests(self, process_id: int) -> None:
         """No-op."""

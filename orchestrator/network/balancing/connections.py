@@ -13,7 +13,7 @@ from math import inf
 from pathlib import Path
 
 from orchestrator.interfaces import Connections, DrainProgress
-from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S
+from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S, DrainReport
 from orchestrator.network.balancing.connections_rules import (
     ConnectionKey,
     TcpSocket,
@@ -65,7 +65,6 @@ class NamespaceConnections(Connections):
         process_id: int,
         idle_timeout: float = inf,
         ingress_sockets: Set[tuple[str, int]] = frozenset(),
-        min_request_age: float = 0.0,
         *,
         with_never_idle: bool = True,
     ) -> int:
@@ -74,9 +73,7 @@ class NamespaceConnections(Connections):
         if drain := self._drains.get(process_id):
             self._renew(process_id)
             sockets = sockets if with_never_idle else _without(sockets, drain.never_idle)
-        return count_in_flight(
-            sockets, self._server_ports.get(process_id, ()), idle_timeout, ingress_sockets, min_request_age
-        )
+        return count_in_flight(sockets, self._server_ports.get(process_id, ()), idle_timeout, ingress_sockets)
 
     async def drain(
         self,
@@ -84,30 +81,39 @@ class NamespaceConnections(Connections):
         idle_timeout: float,
         ingress_sockets: Set[tuple[str, int]],
         is_balancer: Callable[[str], bool],
+        min_request_age: float = 0.0,
     ) -> DrainProgress:
         read = partial(self._sockets, process_id, self._read_with_activity)
         sockets = await read()
         ports = self._server_ports.get(process_id, frozenset())
-        balanced = [
+        clients = [
             each
             for each in active_connections(sockets, ports)
-            if is_balancer(str(each.remote_address))
-            and (str(each.local_address), each.local_port) not in ingress_sockets
+            if (str(each.local_address), each.local_port) not in ingress_sockets
         ]
         if process_id not in self._drains:
-            self._drains[process_id] = KeepAliveDrain(self._proc, process_id)
+            self._drains[process_id] = KeepAliveDrain(self._namespace(process_id))
         drain = self._drains[process_id]
         self._renew(process_id)
-        await drain.inspect(balanced, read)
+        drain.busy = count_in_flight(clients, ports, idle_timeout)
+        drain.idle = len(clients) - drain.busy
+        await drain.inspect([each for each in clients if is_balancer(str(each.remote_address))], read)
         # A longer `swarm.drain-idle` asks for waiting: the server has slow requests, and no graceful shutdown.
         never_idle = drain.never_idle if idle_timeout <= DEFAULT_DRAIN_IDLE_TIMEOUT_S else frozenset()
         others = _without(sockets, never_idle)
-        return DrainProgress(count_in_flight(others, ports, idle_timeout, ingress_sockets), len(others) < len(sockets))
+        in_flight = count_in_flight(others, ports, idle_timeout, ingress_sockets, min_request_age)
+        return DrainProgress(in_flight, len(others) < len(sockets))
 
-    def end_drain(self, process_id: int) -> None:
-        if drain := self._drains.pop(process_id, None):
-            self._expiries.pop(process_id).cancel()
-            drain.close()
+    def end_drain(self, process_id: int) -> DrainReport:
+        drain = self._drains.pop(process_id, None)
+        if drain is None:
+            return DrainReport()
+        self._expiries.pop(process_id).cancel()
+        drain.close()
+        return drain.report
+
+    def _namespace(self, process_id: int) -> Path:
+        return self._proc / str(process_id) / "ns" / "net"
 
     def _renew(self, process_id: int) -> None:
         if expiry := self._expiries.get(process_id):
@@ -119,7 +125,7 @@ class NamespaceConnections(Connections):
         ports = self._server_ports.get(process_id)
         if not ports:
             return
-        namespace = self._proc / str(process_id) / "ns" / "net"
+        namespace = self._namespace(process_id)
         try:
             await run("nsenter", f"--net={namespace}", "nft", "--file", "-", stdin=block_requests_script(ports))
         except OSError as error:
@@ -154,13 +160,13 @@ class NamespaceConnections(Connections):
 
     def _read_listeners(self, process_id: int) -> list[TcpSocket]:
         try:
-            return read_listeners(self._proc / str(process_id) / "ns" / "net")
+            return read_listeners(self._namespace(process_id))
         except OSError:
             return self._read(process_id)
 
     def _read_with_activity(self, process_id: int) -> list[TcpSocket]:
         try:
-            return read_sockets(self._proc / str(process_id) / "ns" / "net")
+            return read_sockets(self._namespace(process_id))
         except OSError as error:
             if error.errno in _PROCESS_EXITED:
                 return []

@@ -112,10 +112,8 @@ class TcpSocket(Struct, frozen=True):
     remote_address: Address
     state: SocketState
     activity: Activity | None = None
-    """The connection's activity; None if the socket was read from `/proc`. The next two fields are then 0."""
+    """The connection's activity; None if the socket was read from `/proc`. The next field is then 0."""
     remote_port: int = 0
-    inode: int = 0
-    """0 until a process has accepted the connection, and after it has closed it."""
 
     @property
     def key(self) -> ConnectionKey:
@@ -256,6 +254,11 @@ def has_responded(activity: Activity) -> bool | None:
         return True
     is_ack_overdue = activity.last_data_sent > MAX_ACK_DELAY_S
     return True if is_ack_overdue and activity.pure_acks <= 1 else None
+
+
+def is_awaiting_response(activity: Activity) -> bool:
+    """Whether the server has certainly sent nothing since the client's latest data."""
+    return activity.has_received and (not activity.has_sent or activity.last_data_recv < activity.last_data_sent)
 
 
 def is_idle(activity: Activity, idle_timeout: float, min_request_age: float = 0.0) -> bool:

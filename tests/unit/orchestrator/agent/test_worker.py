@@ -255,6 +255,7 @@ def test_a_connection_that_is_never_idle_delays_the_signal_only_for_a_moment() -
             await asyncio.sleep(1)
             assert n1.status["t1"].state is S.SHUTDOWN
             assert n1.connections.ended_drains == [process_id]
+            assert n1.status["t1"].message == "shutdown; stopped waiting for 1 busy connection"
 
     virtual_time.run(scenario())
 
