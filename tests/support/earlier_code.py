@@ -19,7 +19,7 @@ FIRST_LEVEL = "71513b5fc8e9fa4d11684809d1e7181e13714782"
 """The last version whose managers do not advertise a feature level; see `orchestrator/state/levels.py`."""
 THIRD_LEVEL = "bae5aaa9a3a4df07bf8f7b73632527d4e9a03e89"
 """A version at level 3. The state of a cluster that it created opens in every later version."""
-RELEASED = "d611d8b7e4e8a9d718476b4ebdbf2f2ccd34fb7a"
+RELEASED = "7d4ce0f6d9b0afc22720d5aa5470dccae52aefe7"
 """The last release. The examples of its manual keep working, and its nodes work beside today's."""
 PACKAGE = "orchestrator"
 

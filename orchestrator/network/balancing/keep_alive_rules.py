@@ -18,12 +18,7 @@ from math import inf
 from msgspec import Struct, field
 
 from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S
-from orchestrator.network.balancing.connections_rules import (
-    Activity,
-    ConnectionKey,
-    has_responded,
-    is_awaiting_response,
-)
+from orchestrator.network.balancing.connections_rules import Activity, ConnectionKey, is_awaiting_response
 from orchestrator.network.balancing.http_exchange_rules import HttpExchange, NotAnExchange
 from orchestrator.network.balancing.segment_rules import Segment, Stream
 
@@ -100,7 +95,7 @@ class KeepAliveTracker:
         if connection.requests.end is not None or connection.responses.end is not None:
             return
         connection.has_unseen_request = is_awaiting_response(activity)
-        if activity.has_sent and has_responded(activity) is not False:
+        if activity.has_sent and not connection.has_unseen_request:
             connection.responded_at = at - activity.last_data_sent
 
     def is_other_protocol(self, key: ConnectionKey) -> bool:

@@ -162,8 +162,8 @@ def test_pausing_keep_alive_clients_need_no_graceful_shutdown(deploy: Callable[.
     assert run.update_seconds < 45
 
 
-def test_clients_that_never_pause_do_not_delay_a_graceful_shutdown(deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=3, env={**QUICK, "GRACEFUL": "1"})
+def test_clients_that_never_pause_need_no_graceful_shutdown(deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=3, env=QUICK)
 
     with load(web, users=USERS, requests=None, targets="one-node", keep_alive=True) as run:
         web.update(image=NEXT_IMAGE)

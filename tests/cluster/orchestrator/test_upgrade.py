@@ -12,9 +12,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import durationpy
-import h11
-import prometheus_client
 import pytest
 
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
@@ -46,12 +43,12 @@ UPGRADE_SECONDS = 60.0
 AGREEMENT_SECONDS = 10.0
 
 
-def source_of(package: Path, prefix: str = "") -> bytes:
+def source_of(package: Path) -> bytes:
     """An archive of the modules of a package."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as files:
         for path in sorted(package.rglob("*.py")):
-            files.add(path, str(prefix / path.relative_to(package)))
+            files.add(path, str(path.relative_to(package)))
     return archive.getvalue()
 
 
@@ -107,9 +104,6 @@ def install(container: Any) -> None:
     site = f"/{SITE_PACKAGES}/orchestrator"
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
     assert container.put_archive(site, source_of(CURRENT))
-    # The package has its dependencies with it. The last release lacks these.
-    for module in (durationpy, h11, prometheus_client):
-        assert container.put_archive(f"/{SITE_PACKAGES}", source_of(Path(module.__file__).parent, module.__name__))
     # Precompile, as the package does.
     assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
 
