@@ -43,11 +43,15 @@ class DifferenceCode(Enum):
     VALUE_TYPE = 'has {} instead of {} in "{}"'
     VALUE = 'has {} in "{}"{}'
     HASHED_VALUE = "has another value in {}"
-    TITLE = 'has the title "{}" instead of "{}"'
+    TITLE = "has another title"
     NO_END_TAG = "ends without </html>"
     LARGER = f"is more than {FACTOR} times as large as before"
     SMALLER = "is less than a third as large as before"
     SLOWER = f"takes more than {FACTOR} times as long as before"
+
+    @classmethod
+    def _missing_(cls, value: object) -> DifferenceCode | None:
+        return cls.TITLE if value == 'has the title "{}" instead of "{}"' else None  # in recordings up to 0.3.0
 
 
 class Difference(NamedTuple):
@@ -183,7 +187,7 @@ def _password(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if not shape.asks_to_log_in or baseline.had_password:
         return None
     # The same page may only have gained a login form.
-    is_same_page = bool(shape.title) and _title_of(shape) in baseline.titles
+    is_same_page = _title_of(shape) in baseline.titles - {""}
     return Difference(DifferenceCode.PASSWORD, error="" if is_same_page else SIGNED_OUT)
 
 
@@ -292,9 +296,7 @@ def quote_keys(keys: Sequence[str]) -> str:
 
 
 def _title(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
-    now = _title_of(shape)
-    before = _only(baseline.titles)
-    return None if before is None or before == now else Difference(DifferenceCode.TITLE, (now, before))
+    return None if _only(baseline.titles) in (None, _title_of(shape)) else Difference(DifferenceCode.TITLE)
 
 
 def _end_tag(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
@@ -311,7 +313,7 @@ def _size(size: int, shape: Shape, baseline: ResponseBaseline) -> Difference | N
 
 
 def _title_of(shape: Shape) -> str:
-    return _NUMBER.sub("*", shape.title)  # Numbers may be clocks or counters.
+    return shape.title_hash or _NUMBER.sub("*", shape.title)  # Numbers may be clocks or counters.
 
 
 def _only(values: Collection[str]) -> str | None:

@@ -24,7 +24,6 @@ from swarm_loadgen.cookies import CookieJar, replaced_cookies
 from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
-from swarm_loadgen.server_text import safe_detail
 from swarm_loadgen.sockets import open_socket, start_tls, tls_context
 from swarm_loadgen.stalls import CLOCK
 from swarm_loadgen.targets import Target
@@ -219,7 +218,7 @@ class SingleShotClient:
             headers=response.headers,
             body=received.data,
             is_complete=has_ended and not received.is_partial,
-            replaced_cookies=tuple(safe_detail(name, self._settings.mask) for name in replaced),
+            replaced_cookies=tuple(replaced),
             had_cookies=bool(sent_cookies),
         )
         try:

@@ -1,4 +1,4 @@
-"""The one rule for which parts of a path or a text are ids, and which of those may be credentials. Pure."""
+"""The one rule for which parts of a path or a text are words, which are ids, and which may be credentials. Pure."""
 
 from __future__ import annotations
 
@@ -16,25 +16,42 @@ _TOKEN = re.compile(
 )
 _NAME = re.compile(r"\d[\d.:_-]*|(?=\D*\d)[\w~=-]{16,}|.*(?:@|%40).*", re.DOTALL)
 """A number, a date, a version, a long slug with a number, or an email address."""
-_LONG_WORD = re.compile(r"\beyJ[\w.-]+|[\w-]{16,}")
+_LONG_WORD = re.compile(r"\beyJ[\w.-]+|[\w+-]{16,}", re.ASCII)
+_RUN = re.compile(r"\w(?:[\w+/=$.~-]*\w)?", re.ASCII)
+"""Spans the alphabets of tokens and password hashes, so that no piece of one passes for a word."""
+_LOWERCASE_WORD = re.compile(r"(?<![^\W_])[a-z]+(?![^\W_])")
 _MIGRATION = re.compile(r"(?:\d{14}|0\d{3}|\d{4}_\d\d_\d\d_\d{6})(?:_[a-z]+|_\d{1,4})+")
 """Such as `20240101120000_add_total` or `0007_add_total`."""
-_MIN_TOKEN_DIGITS = 4  # class names, which `is_token` may take for base64, have fewer digits
+_MIN_TOKEN_DIGITS = 4
 _NUMBER = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
 _SEPARATOR = re.compile(r"[^\w@]|_")
 _LETTER = r"[^\W\d_A-Z]"
+_CAPITALIZED = rf"(?:[A-Z]{_LETTER}{{2,14}}|A[st]|By|I[dfns]|No|O[fnr]|To|Up)(?!{_LETTER})"
 _ORDINARY_PART = re.compile(
-    rf"""(?: [A-Z]?{_LETTER}{{1,20}} (?:[A-Z]{_LETTER}{{1,20}}){{0,5}} (?:ID|URL|V)? | [A-Z]{{1,14}} ) \d{{0,2}}
+    rf"""(?:{_LETTER}{{2,15}})? (?:{_CAPITALIZED})* (?: [A-Z]{{1,5}} | [A-Z][a-z] )? \d{{0,3}} (?:{_CAPITALIZED})*
+       | [A-Z]{{1,13}} \d{{0,2}} | [a-z\d]{{1,5}} | [A-Za-z]{{3}}
        | \d* | \d\dT\d\d | \d+Z  # a number, or a part of a timestamp
     """,
     re.VERBOSE,
 )
+"""A word, or words in camel case with at most one abbreviation."""
+NAME_WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
+_ODDITY = re.compile(r"(?![lnrs].|.[hlrst]|(.)\1|ck|m[bp]|x[cp])(?=[^aeiouy]{2})|[jqz]|x(?![aceipt]|$)", re.IGNORECASE)
+"""A pair of consonants or a letter that words rarely have, and random letters often."""
+_MAX_ODDITIES = 2
 _PLAIN_WORD = re.compile(r"-?[a-z]{1,14}(?:(?:_|[A-Z])[a-z]{1,14}){0,3}|\d{1,5}")
 
 
 def is_ordinary(text: str) -> bool:
     """Whether a text has only words, identifiers such as `addressLine2`, numbers and punctuation."""
-    return all(map(_ORDINARY_PART.fullmatch, _SEPARATOR.split(text)))
+    return all(map(_is_ordinary_part, _SEPARATOR.split(text)))
+
+
+@functools.lru_cache(maxsize=4096)
+def _is_ordinary_part(part: str) -> bool:
+    oddities = sum(len(_ODDITY.findall(word)) for word in NAME_WORD.findall(part))
+    is_word = oddities <= _MAX_ODDITIES and bool(_ORDINARY_PART.fullmatch(part))
+    return is_word or part.endswith(("Error", "Exception"))
 
 
 def is_plain_word(text: str) -> bool:
@@ -44,7 +61,7 @@ def is_plain_word(text: str) -> bool:
 
 def is_token(segment: str) -> bool:
     """Whether a part of a path cannot be guessed, so that it may authorise something."""
-    return bool(_TOKEN.search(segment))
+    return bool(_TOKEN.search(segment)) or not all(map(is_ordinary, _LONG_WORD.findall(segment)))
 
 
 def is_id(segment: str) -> bool:
@@ -62,11 +79,16 @@ def without_ids(text: str) -> str:
     return _NUMBER.sub("", text)
 
 
+def only_words(text: str) -> str:
+    """Replace all that is not ordinary with `*`, in a text that may quote a response."""
+    return _RUN.sub(lambda run: run[0] if is_ordinary(run[0]) else "*", text)
+
+
 def without_tokens(text: str) -> str:
-    """Replace the tokens in a text with `*`."""
+    """Replace the long tokens in a log with `*`. Short ids stay, and so do tables such as `organizationmembership`."""
     return _LONG_WORD.sub(lambda word: "*" if _is_token_in_text(word[0]) else word[0], text)
 
 
 def _is_token_in_text(word: str) -> bool:
-    has_digits = sum(map(str.isdigit, word)) >= _MIN_TOKEN_DIGITS
-    return word.startswith("eyJ") or (has_digits and not _MIGRATION.fullmatch(word))
+    has_digits = sum(map(str.isdigit, word)) >= _MIN_TOKEN_DIGITS and not _MIGRATION.fullmatch(word)
+    return word.startswith("eyJ") or has_digits or not is_ordinary(_LOWERCASE_WORD.sub("", word))

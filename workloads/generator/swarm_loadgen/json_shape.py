@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
+from swarm_loadgen.ids import NAME_WORD
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.patterns import ERROR_MEMBERS, FAILURE_WORDS
 from swarm_loadgen.record import Shape
@@ -47,7 +48,6 @@ _STATE_WORDS = FAILURE_WORDS | {
     *("active", "inactive", "online", "offline", "timeout", "unknown"),
 }
 """The only string values that a record shows unhashed. Any other may be personal or secret."""
-_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _VOLATILE_WORDS = re.compile(
     # Identifiers of a release or an instance, which change with every deploy.
     "v|ver|version|versions|build|release|revision|rev|commit|sha|git|hash|digest|checksum|etag|image|tag|branch|"
@@ -145,7 +145,7 @@ def _is_scalar(value: Any) -> bool:
 def _has_volatile_name(path: str) -> bool:
     *outer, leaf = path.split(".")
     # The members of `build` or `memory` are volatile too, but not those of `server` or `last_order`.
-    words = [*map(str.lower, _WORD.findall(leaf)), *({*outer} & {"version", "build", "git", "memory", "uptime"})]
+    words = [*map(str.lower, NAME_WORD.findall(leaf)), *({*outer} & {"version", "build", "git", "memory", "uptime"})]
     return any(map(_VOLATILE_WORDS.fullmatch, words))
 
 
@@ -185,12 +185,12 @@ def _members(
     if not depth:
         return
     if isinstance(value, dict):
-        is_table = _is_table(value)
-        for name, member in itertools.islice(value.items(), _MAX_ROWS if is_table else _MAX_MEMBERS // 2):
+        has_rows = is_table(value)
+        for name, member in itertools.islice(value.items(), _MAX_ROWS if has_rows else _MAX_MEMBERS // 2):
             is_error = name.lower() in ERROR_MEMBERS
             if is_error and not member:
                 continue  # an empty error member reports that there was no error
-            if is_table or _is_data_name(name):
+            if has_rows or _is_data_name(name):
                 shown = "*"
             elif is_error:
                 shown = name
@@ -204,7 +204,7 @@ def _members(
             yield from _members(item, f"{prefix}[]", depth, mask, sample)
 
 
-def _is_table(value: dict[str, Any]) -> bool:
+def is_table(value: dict[str, Any]) -> bool:
     """Whether the members are rows of one kind, such as orders keyed by their number."""
     rows = list(itertools.islice(value.values(), _MAX_KEYS))
     return len(rows) >= _MIN_TABLE_ROWS and all(isinstance(row, dict) and row.keys() == rows[0].keys() for row in rows)

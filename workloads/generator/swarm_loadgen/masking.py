@@ -1,7 +1,7 @@
 """The one masker: makes text from a server safe to report, and keeps it readable. Pure.
 
 A `Mask` removes the values that the user is known to have supplied; `redact_text` removes what looks like a secret.
-`Mask.redact` does both, and is the way for any program's message into a report.
+`Mask.redact` does both, for a program's log. `Mask.quote` is for text that may repeat a response: only words remain.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_loadgen import markers
 from swarm_loadgen.escapes import character_before
-from swarm_loadgen.ids import is_token, without_tokens
+from swarm_loadgen.ids import NAME_WORD, is_token, only_words, without_tokens
 from swarm_loadgen.placeholders import redact_urls
 from swarm_loadgen.value_index import MIN_LENGTH, Echo, ValueIndex
 
@@ -36,7 +36,6 @@ _ORDINARY_WORD = re.compile(
     r"|tokenizer)s?(?=_)|^_(?:primary|foreign|sort)_key_$"
 )
 _ABOUT_A_SECRET = re.compile(r"_(?:file|path|dir|type|method|enabled|error|exception)_$")
-_WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
 _PROSE_WORDS = frozenset({"key", "keys", "auth", "authentication", "session", "private"})
 """Before a colon, these are part of a sentence, as in `missing key: total`."""
 _PUBLIC_HEADER = re.compile(
@@ -102,7 +101,7 @@ def without_runner_commands(text: str) -> str:
 @functools.lru_cache(maxsize=4096)
 def is_secret_name(name: str) -> bool:
     """Whether the name of a variable, an option, a header or a field suggests that its value is a secret."""
-    words = f"_{'_'.join(_WORD.findall(name)).lower()}_"
+    words = f"_{'_'.join(NAME_WORD.findall(name)).lower()}_"
     return bool(_SECRET_NAME.search(_ORDINARY_WORD.sub("", words))) and not _ABOUT_A_SECRET.search(words)
 
 
@@ -164,6 +163,10 @@ class Mask:
     def redact(self, text: str) -> str:
         """Return a message without any known value, and without anything else that looks like a secret."""
         return redact_text(self.for_messages.clean(text))
+
+    def quote(self, text: str) -> str:
+        """Return only the words of a message. No pattern recognises every secret that a store may hold."""
+        return only_words(self.redact(text))
 
     def within(self, text: str) -> Mask:
         """Return the mask of the values that the text contains in full."""

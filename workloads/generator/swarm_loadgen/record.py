@@ -177,7 +177,8 @@ class Shape:
 
     media_type: str = ""
     location: str = ""  # the redirect target, without possible secrets
-    title: str = ""
+    title: str = ""  # only one that suggests an error; any other may be a stored value
+    title_hash: str = ""  # of any other, without its numbers
     asks_to_log_in: bool = False  # the page has a password field
     keys: tuple[str, ...] | None = None
     """The sorted JSON paths, such as `owner.name` and `items[].id`. None without JSON, or with too many keys."""

@@ -6,8 +6,11 @@ import hashlib
 import html
 import os
 import re
+from collections.abc import Iterable
 
+from swarm_loadgen.ids import is_id, is_ordinary, only_words
 from swarm_loadgen.masking import Mask, redact_text
+from swarm_loadgen.path_mask import PathMask
 from swarm_loadgen.placeholders import location_without_secrets
 
 _MAX_TEXT_LENGTH = 100
@@ -31,10 +34,10 @@ def keyed_hash(content: bytes) -> str:
 
 
 def safe_text(text: str, mask: Mask, *, is_html: bool = False) -> str:
-    """Return a title or an error message as one short line."""
+    """Return the words of an error message as one short line."""
     mask = mask.for_messages
     text = _sanitize(html.unescape(_sanitize(text, mask)) if is_html else text, mask)
-    return shorten(_one_line(redact_text(text[:_MAX_SCAN_LENGTH])), _MAX_TEXT_LENGTH)
+    return shorten(_one_line(only_words(redact_text(text[:_MAX_SCAN_LENGTH]))), _MAX_TEXT_LENGTH)
 
 
 def safe_detail(text: str, mask: Mask) -> str:
@@ -43,14 +46,17 @@ def safe_detail(text: str, mask: Mask) -> str:
     if len(text) > _MAX_SCAN_LENGTH:
         # Cut between words: the filters would not recognise half of a secret.
         text = f"{text[:_MAX_SCAN_LENGTH].rpartition(' ')[0]}..."
-    return shorten(_one_line(redact_text(text)), _MAX_DETAIL_LENGTH)
+    return shorten(_one_line(only_words(redact_text(text))), _MAX_DETAIL_LENGTH)
 
 
 def safe_name(name: str, mask: Mask) -> str:
-    """Return the name of a JSON member or a cookie, or a comparable hash if the name is not safe to show."""
-    if len(name) <= _MAX_NAME_LENGTH and name.isprintable() and mask(name) == name:
-        return name
-    return f"#{keyed_hash(name.encode(errors='replace'))}"
+    """Return the name of a JSON member, an element or a cookie. One that is not made of words may be a stored value."""
+    is_safe = len(name) <= _MAX_NAME_LENGTH and name.isprintable() and is_ordinary(name.removeprefix("@"))
+    return name if is_safe and mask(name) == name else f"<{len(name)} characters>"
+
+
+def member_path(names: Iterable[str], mask: Mask) -> str:
+    return ".".join("*" if is_id(name) else safe_name(name, mask) for name in names)
 
 
 def safe_location(location: str, mask: Mask) -> str:
@@ -58,8 +64,8 @@ def safe_location(location: str, mask: Mask) -> str:
 
 
 def safe_path(path: str, mask: Mask) -> str:
-    """Return the path of an asset. Its ids are kept, because they distinguish the assets of two versions."""
-    shown = _PATH_PARAMETER.sub("", _sanitize(path, mask))
+    """Return the path of an asset. The hash in the name of a script is kept, because it distinguishes two versions."""
+    shown = PathMask()(_PATH_PARAMETER.sub("", _sanitize(path, mask)))
     return shown if len(shown) <= _MAX_URL_LENGTH else f"{shown[:_MAX_URL_LENGTH]}...{keyed_hash(shown.encode())}"
 
 

@@ -6,6 +6,7 @@ import dataclasses
 import html
 import json
 import re
+import zlib
 
 from swarm_loadgen import patterns
 from swarm_loadgen import reading_limits as limits
@@ -13,6 +14,7 @@ from swarm_loadgen.content import READ_QUOTA, Body, BodyCache, Content
 from swarm_loadgen.json_shape import error_message, json_shape
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.page_shape import error_in_page, has_password_field, is_cut_off, session_controls, text_of, title_of
+from swarm_loadgen.patterns import is_balancer_cookie
 from swarm_loadgen.placeholders import redact_url
 from swarm_loadgen.record import Shape
 from swarm_loadgen.server_text import safe_location, safe_media_type, safe_name, safe_text
@@ -29,6 +31,7 @@ _PHP_FATAL_ERROR = re.compile(r"<b>((?:fatal|parse) error)</b>:", re.IGNORECASE)
 """PHP writes this with a good status if the response has already started, or if errors are displayed."""
 _FIRST_WORD = re.compile(rb"\s*([a-z_]+)(?:\s*\Z|[:!.])")
 _ELEMENTS = ("a ", "button", "form", "img", "input", "link", "main", "nav", "script", "table", "ul")
+_NUMBER = re.compile(r"\d+")
 _TRACEBACK = "Traceback (most recent call last)"
 _NO_MASK = Mask()
 
@@ -54,7 +57,7 @@ def describe(
         return cached
     found = _describe_body(body, is_good, mask)
     shown = safe_location(location, mask) if location else ""
-    cookies = {name: safe_name(name, mask) for name in replaced[:_MAX_COOKIES]}
+    cookies = {name: safe_name(name, mask) for name in replaced[:_MAX_COOKIES] if not is_balancer_cookie(name)}
     unmasked = redact_url(location[:_MAX_LOCATION_LENGTH])
     hidden = patterns.classify_location(unmasked) - patterns.classify_location(shown)
     if any(name != safe and patterns.is_session_cookie(name) for name, safe in cookies.items()):
@@ -121,7 +124,7 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
     found = _PHP_FATAL_ERROR.search(page)
     raw_title = found[1] if found else title_of(page)
     title = safe_text(raw_title, mask, is_html=True)
-    hidden = patterns.classify_title(safe_text(raw_title, _NO_MASK, is_html=True)) - patterns.classify_title(title)
+    signs = patterns.classify_title(safe_text(raw_title, _NO_MASK, is_html=True))
     data = content.data
     if content.limit and len(data) > limits.ALWAYS_READ_BYTES + _PAGE_SCAN_BYTES:
         # Rendering stops at an error, so most errors are at the end.
@@ -130,7 +133,8 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
     # Search only the part that is always read: a sign-in link must not vanish because a body was sampled.
     offers_sign_in, offers_sign_out = session_controls(lower[: limits.ALWAYS_READ_BYTES])
     return Shape(
-        title=title,
+        title=title if signs else "",
+        title_hash=_hash_of(title) if title and not signs else "",
         asks_to_log_in=has_password_field(page),
         failure=error_in_page(lower),
         is_cut_off=content.is_whole and is_cut_off(lower),
@@ -139,8 +143,13 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
         elements=tuple(
             element.strip() for element in _ELEMENTS if lower.find(f"<{element}".encode(), 0, _PAGE_SCAN_BYTES) >= 0
         ),
-        masked_signs=tuple(sorted(hidden)),
+        masked_signs=tuple(sorted(signs - patterns.classify_title(title))),
     )
+
+
+def _hash_of(title: str) -> str:
+    """Return a hash that is equal in all processes, and too short to confirm a guess. Numbers may be clocks."""
+    return f"{zlib.crc32(_NUMBER.sub('*', title).encode()):08x}"[:4]
 
 
 def _leading_text(body: Body, content: Content, mask: Mask) -> str:

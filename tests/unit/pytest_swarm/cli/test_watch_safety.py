@@ -172,9 +172,7 @@ def test_quiet_keeps_what_changed_for_clients(capfd):
 
     output, errors = capfd.readouterr()
     # On a busy machine, slower responses are a change too.
-    assert (
-        '/ has the title "Store" instead of "Shop"' in unwrapped(errors).partition("warning: changed for clients: ")[2]
-    )
+    assert "/ has another title" in unwrapped(errors).partition("warning: changed for clients: ")[2]
     assert "latency:" not in output
     assert all(line.startswith(("warning: ", "  ")) for line in errors.splitlines())
 

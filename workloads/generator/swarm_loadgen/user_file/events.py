@@ -92,7 +92,7 @@ def record_of_event(
     SENT.keep(secrets, route_of(record), has_failed=not is_good)
     mask = Mask() if is_good else mask_of(response)
     if detail := detail and redact_urls(detail, str(event.get("url")), name):
-        record.detail = " ".join(mask.redact(detail[:MAX_MESSAGE_LENGTH]).split())
+        record.detail = " ".join(mask.quote(detail[:MAX_MESSAGE_LENGTH]).split())
     record.stage = _STAGES.get(record.request_class, "head")
     record.shape = _shape_of(response, mask, is_good=is_good)
     if is_good and record.shape:

@@ -41,7 +41,7 @@ class LocustReports:
         return getattr(self._user, "response", None)
 
     def _redacted(self, message: str) -> str:
-        return mask_of(self._response).redact(message[:MAX_MESSAGE_LENGTH])
+        return mask_of(self._response).quote(message[:MAX_MESSAGE_LENGTH])
 
     def _log_request(
         self, log: Callable[..., None], stats: object, method: str, name: str, *arguments: Any, **keywords: Any

@@ -42,7 +42,7 @@ class TaskErrors:
             return
         mask = mask_of(response)
         # Further lines may contain the whole response.
-        message = mask.redact(str(exception)[:MAX_MESSAGE_LENGTH]).strip().partition("\n")[0]
+        message = mask.quote(str(exception)[:MAX_MESSAGE_LENGTH]).strip().partition("\n")[0]
         self._errors[key] = TaskError(
             time=time.time(),
             location=location,

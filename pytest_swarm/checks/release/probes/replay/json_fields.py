@@ -34,13 +34,13 @@ def fields_in(document: object) -> Fields:
     return frozenset(itertools.islice(paths, _MAX_FIELDS))
 
 
-def gone(old: Collection[Fields], new: Collection[Fields]) -> list[str]:
+def gone(old: Collection[Fields], new: Collection[Fields]) -> list[Path]:
     """Return the fields that an object had in every old response, and has in no new one."""
     if any(len(fields) == _MAX_FIELDS for fields in new):
         return []
     required = required_fields(old, _parent)
     kept = frozenset().union(*new)
-    return sorted(map(".".join, missing_fields(required, kept, _parent)))
+    return sorted(missing_fields(required, kept, _parent))
 
 
 def _parent(path: Path) -> Path:

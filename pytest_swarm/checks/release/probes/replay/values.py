@@ -12,9 +12,8 @@ from pytest_swarm.analysis.responses.differences import quote_keys
 from pytest_swarm.checks.release.probes.replay.json_fields import Path, objects_in
 from pytest_swarm.stack.client.messages import Response
 from swarm_loadgen.crawl.words import phrases, words
-from swarm_loadgen.ids import is_id
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.server_text import safe_name
+from swarm_loadgen.server_text import member_path
 
 ID_NAME = re.compile(r"(?:^|_)(?:id|pk|uuid|guid)$|[a-z](?:Id|ID)$")
 _IDENTITY = re.compile(r"name|title|slug|e-?mail|login|^(?:user|id|uuid)$", re.IGNORECASE)
@@ -94,8 +93,8 @@ def compare(now: Values, stable: Values, sent: Collection[str], mask: Mask) -> t
             # Any other value may be personal or secret.
             shown = [json.dumps(value) if isinstance(value, bool | None) else "" for value in (new[0], old[0])]
             what = " instead of ".join(shown) if all(shown) else shown[0] or "another value"
-            return f'has {what} in "{_name(path, mask)}" of what this replay wrote', True
-    names = sorted({_name(path, mask) for path in changed})
+            return f'has {what} in "{member_path(path, mask)}" of what this replay wrote', True
+    names = sorted({member_path(path, mask) for path in changed})
     return f"has another value in {quote_keys(names)}" if names else "", False
 
 
@@ -118,10 +117,6 @@ def _is_own(members: Mapping[str, Any], ownership: Ownership) -> bool:
     has_id = any(str(members.get(name)) in ownership.ids for name in ("id", "pk", "uuid", "_id"))
     names = (value for name, value in members.items() if isinstance(value, str) and _IDENTITY.search(name))
     return has_id or any(ownership.restore(name) != name for name in names)
-
-
-def _name(path: Path, mask: Mask) -> str:
-    return ".".join("*" if is_id(key) else safe_name(key, mask) for key in path)
 
 
 def _objects_of(response: Response) -> Iterator[tuple[Path, dict[str, Any]]]:

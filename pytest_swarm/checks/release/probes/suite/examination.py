@@ -16,7 +16,7 @@ from pytest_swarm.checks.release.probes.replay.steps import has_password
 from pytest_swarm.checks.release.probes.suite.traffic import RouteBaseline, ServedExchange
 from pytest_swarm.checks.release.probes.suite.trials import Trial
 from pytest_swarm.checks.release.stages.runner.junit_results import Case
-from swarm_loadgen.masking import Mask, printable, redact_text
+from swarm_loadgen.masking import Mask, printable
 
 _SHOWN_REQUESTS = 3
 
@@ -68,7 +68,7 @@ class Examination:
         if not self._trial.is_exact and error is None:
             own = []  # ordinary requests of another test would mislead
         line = printable(case.message).strip().partition("\n")[0]
-        message = shortened(line, lambda text: redact_text(self._redact(text)))
+        message = shortened(line, lambda text: Mask().quote(self._redact(text)))
         return replace(self._evidence(own, error), text=message, tests=frozenset([case.name]))
 
     def _evidence(self, served: Sequence[ServedExchange], failed: ServedExchange | None) -> Occurrence:

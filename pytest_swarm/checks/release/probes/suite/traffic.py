@@ -17,6 +17,7 @@ from pytest_swarm.checks.release.probes.replay.statuses import UNKNOWN_ADDRESS, 
 from pytest_swarm.checks.release.probes.replay.steps import route_of
 from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.server_text import member_path
 
 _MAX_ROUTE_LENGTH = 120
 
@@ -169,7 +170,7 @@ class RouteBaseline:
 
     def lost_fields(self, name: str) -> list[str]:
         lost = gone(self._returned[VersionAge.OLD, name], self._returned[VersionAge.NEW, name])
-        return [printable(self._mask(field))[:_MAX_ROUTE_LENGTH] for field in lost]
+        return [member_path(field, self._mask)[:_MAX_ROUTE_LENGTH] for field in lost]
 
     def has_errors(self, name: str) -> bool:
         return any(result.is_server_error for result in self.results.get(name, ()))

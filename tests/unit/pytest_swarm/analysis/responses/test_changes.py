@@ -48,7 +48,7 @@ def reported(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
     [
         (ACCOUNT, dataclasses.replace(ACCOUNT, keys=("id",)), 'lacks "owner" in its JSON'),
         (PAGE, ACCOUNT, "returns application/json instead of text/html"),
-        (PAGE, dataclasses.replace(PAGE, title="Market"), 'has the title "Market" instead of "Shop"'),
+        (PAGE, dataclasses.replace(PAGE, title="Market"), "has another title"),
         (dataclasses.replace(LOGIN, location="/en"), dataclasses.replace(LOGIN, location="/de"), "redirects to /de"),
     ],
     ids=["a name less", "another type", "another title", "another place"],
@@ -91,7 +91,7 @@ def test_a_temporary_difference_is_not_persistent() -> None:
     other = dataclasses.replace(PAGE, title="Market")
     records = [*responses([PAGE] * 100), *responses([other] * 40, 11.0), *responses([PAGE] * 100, 15.0)]
 
-    assert reported(records) == (['/ has the title "Market" instead of "Shop": 40 responses'], [])
+    assert reported(records) == (["/ has another title: 40 responses"], [])
 
 
 @pytest.mark.parametrize(
@@ -250,10 +250,7 @@ def test_other_data_and_another_server_are_no_change(before: object, after: obje
         (dataclasses.replace(PAGE, asks_to_log_in=True), "/ prompts for a password"),
         (dataclasses.replace(PAGE, replaced_cookies=("csrftoken",)), '/ replaces the cookie "csrftoken"'),
         (dataclasses.replace(PAGE, replaced_cookies=("experiment",)), '/ replaces the cookie "experiment"'),
-        (
-            dataclasses.replace(PAGE, title="More than 500 shoes"),
-            '/ has the title "More than * shoes" instead of "Shop"',
-        ),
+        (dataclasses.replace(PAGE, title="More than 500 shoes"), None),
         (dataclasses.replace(PAGE, title="Maintenance of bikes"), None),
         (dataclasses.replace(PAGE, title="Shop - maintenance-free"), None),
     ],
@@ -263,7 +260,7 @@ def test_a_difference_other_than_a_sign_out_or_an_error_is_at_most_a_change(shap
     lines, losses = reported([*responses([PAGE] * 100), *responses([shape] * 100, 12.0)])
 
     assert losses == []
-    assert lines[0].startswith(line or "/ has the title")
+    assert lines[0].startswith(line or "/ has another title")
 
 
 def test_a_session_that_is_renewed_with_each_response_is_no_change() -> None:

@@ -17,11 +17,19 @@ PAGE = b"<html><TITLE lang=en> Log&nbsp;in \n &amp; go</title><input name=x type
 def test_a_page_has_a_title_and_may_prompt_for_a_login() -> None:
     shape = shape_of("text/html; charset=utf-8", "", "", PAGE)
 
-    assert shape == Shape(media_type="text/html", title="Log in & go", asks_to_log_in=True, elements=("input",))
+    assert shape.title_hash == shape_of("text/html", "", "", b"<title>Log in & go</title>").title_hash
+    assert shape == Shape("text/html", title_hash=shape.title_hash, asks_to_log_in=True, elements=("input",))
+
+
+def test_titles_are_compared_without_their_numbers() -> None:
+    titles = (b"3 orders", b"14 orders", b"3 notes")
+    few, many, other = (shape_of("text/html", "", "", b"<title>%s</title>" % title) for title in titles)
+
+    assert few == many != other
 
 
 def test_a_compressed_page_is_read_too() -> None:
-    assert shape_of("text/html", "gzip", "", gzip.compress(PAGE)).title == "Log in & go"
+    assert shape_of("text/html", "gzip", "", gzip.compress(PAGE)) == shape_of("text/html", "", "", PAGE)
 
 
 def test_a_php_fatal_error_becomes_the_title() -> None:

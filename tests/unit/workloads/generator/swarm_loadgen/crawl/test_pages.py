@@ -92,7 +92,7 @@ def test_a_form_that_edits_something_gets_only_what_it_requires():
 
 
 def test_new_routes_come_first_and_a_folder_of_articles_ends():
-    articles = "".join(f'<a href="/wiki/{"a" * length}">x</a>' for length in range(1, 50))
+    articles = "".join(f'<a href="/wiki/{"-".join("a" * length)}">x</a>' for length in range(1, 50))
     offers = offered("".join(f'<a href="/notes/{number}">x</a>' for number in range(9)) + articles)[2]
     taken = []
     while link := offers.take(()):
