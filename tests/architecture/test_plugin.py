@@ -21,7 +21,7 @@ EXPLAINERS = (
     *("watch.verdict", "watch.outage", "watch.refusals", "watch.url_findings", "watch.version_evidence"),
 )
 """The explainers of those parts, besides each `problems.py`."""
-RESPONSE_MODULES = ("content", "server_text", "shapes", "strict_response")
+RESPONSE_MODULES = ("content", "json_shape", "server_text", "shapes", "strict_response")
 
 
 def plugin_sources() -> list[Path]:

@@ -247,7 +247,7 @@ class ChangedResponses(_SweepPart, frozen=True, kw_only=True):
     """The routes whose responses differ from the old version's in the same way, with equal data and requests."""
 
     routes: tuple[str, ...]
-    differences: Annotated[tuple[str, ...], Meta(description="The first ones, with secrets masked.")]
+    differences: Annotated[tuple[str, ...], Meta(description="Where and how the first ones differ, without values.")]
 
     def __str__(self) -> str:
         return f"{format_paths(list(self.routes))} {'; '.join(self.differences)}"

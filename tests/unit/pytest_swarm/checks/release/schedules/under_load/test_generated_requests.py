@@ -261,7 +261,7 @@ def test_changed_responses_are_listed_without_their_noise_and_fail_only_with_the
 
     assert is_clean(site)
     assert list(map(str, site.audit.changed_responses)) == [
-        'GET /tea, GET /milk has "13" instead of "12"',
+        'GET /tea, GET /milk has another value in "body"',
         'GET /api has another value in "a"',
     ]
     assert "changed responses of 3 routes" in str(site.conclusion)
