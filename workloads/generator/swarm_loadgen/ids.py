@@ -28,7 +28,7 @@ _SEPARATOR = re.compile(r"[^\w@]|_")
 _LETTER = r"[^\W\d_A-Z]"
 _CAPITALIZED = rf"(?:[A-Z]{_LETTER}{{2,14}}|A[st]|By|I[dfns]|No|O[fnr]|To|Up)(?!{_LETTER})"
 _ORDINARY_PART = re.compile(
-    rf"""(?:{_LETTER}{{2,15}})? (?:{_CAPITALIZED})* (?: [A-Z]{{1,5}} | [A-Z][a-z] )? \d{{0,3}} (?:{_CAPITALIZED})*
+    rf"""(?:{_LETTER}{{2,24}})? (?:{_CAPITALIZED})* (?: [A-Z]{{1,5}} | [A-Z][a-z] )? \d{{0,3}} (?:{_CAPITALIZED})*
        | [A-Z]{{1,13}} \d{{0,2}} | [a-z\d]{{1,5}} | [A-Za-z]{{3}}
        | \d* | \d\dT\d\d | \d+Z  # a number, or a part of a timestamp
     """,

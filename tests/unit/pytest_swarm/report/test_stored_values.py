@@ -26,7 +26,7 @@ ALPHABETS = {
     "Base36": (string.ascii_lowercase + string.digits, 20),
     "alphanumeric": (ALPHANUMERIC, 32),
     "letters": (string.ascii_letters, 24),
-    "lowercase": (string.ascii_lowercase, 16),
+    "lowercase": (string.ascii_lowercase, 25),
     "hexadecimal": ("0123456789abcdef", 32),
     "Base64": (ALPHANUMERIC + "+/", 44),
     "bcrypt": (ALPHANUMERIC + "./", 53),
@@ -109,6 +109,13 @@ def test_a_message_keeps_only_its_words(tokens):
         assert Mask().quote(message) == safe_detail(message, Mask())
         assert token[:8] not in Mask().quote(message)
         assert Mask().quote(message).startswith("KeyError: no row has ")
+
+
+def test_a_long_name_stays_a_route_of_its_own():
+    path = "/admin/shop/organizationmembership/"
+
+    assert path in route_of(f"http://shop.example{path}")
+    assert PathMask()(path) == path
 
 
 def test_a_log_keeps_its_long_names_and_loses_a_token_without_digits():
