@@ -44,10 +44,15 @@ bench-session: images
 bench-sizes: images
 	@.venv/bin/python -m tests.benchmarks.sizes $(OPTIONS)
 
+## Count the losses of ten keep-alive clients in TIMES updates and scalings, and time each. Needs root.
+# It also needs ab, Go, a JDK, nginx and Node.js. OPTIONS='--swarm-engine=swarmd -k "not tls"' selects runs.
+bench-keep-alive: images
+	TIMES=$(TIMES) $(BOTH) -rs tests/benchmarks/test_keep_alive.py $(OPTIONS)
+
 # The benchmarks that write no page. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
-	  $(addprefix tests/benchmarks/test_,agents.py diagnosis_cost.py followed_rows.py keep_alive.py long_runs.py masking_cost.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
+	  $(addprefix tests/benchmarks/test_,agents.py diagnosis_cost.py followed_rows.py long_runs.py masking_cost.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
 
 ## Rewrite tests/cluster/proxies/README.md: losses behind Traefik, nginx, haproxy and Caddy.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.
@@ -133,6 +138,6 @@ mesh-names:
 mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
-.PHONY: bench-suite bench-publish bench-latency bench-session bench-sizes bench-parts bench-proxies bench-deploys bench-releases \
-  bench-pull-requests bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes \
+.PHONY: bench-suite bench-publish bench-latency bench-session bench-sizes bench-keep-alive bench-parts bench-proxies bench-deploys \
+  bench-releases bench-pull-requests bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes \
   mesh-proxies mesh-names mesh-latency
