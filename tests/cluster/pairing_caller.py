@@ -3,6 +3,7 @@
 It keeps its connections, and neither checks one before it uses it nor retries a request. It obeys `Connection: close`.
 """
 
+import signal
 import socket
 import sys
 import threading
@@ -63,6 +64,7 @@ def serve(client: socket.socket, api: Api) -> None:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # PID 1 would ignore it, and delay the test's end by 10 s
     # The connections take turns. One that stayed idle would get no response that could announce its close.
     pool = [Api() for _ in range(CONNECTIONS)]
     with socket.create_server(("", 8080)) as listener:
