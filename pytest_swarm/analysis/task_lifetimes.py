@@ -21,6 +21,19 @@ KILLED_EXIT_CODE = 137  # 128 + SIGKILL
 
 
 @dataclasses.dataclass(frozen=True)
+class Drain:
+    """How many of a task's connections `swarmd` told to close, and how many it stopped waiting for."""
+
+    announced: int = 0
+    busy: int = 0
+    idle: int = 0
+
+    @property
+    def is_incomplete(self) -> bool:
+        return bool(self.busy or self.idle)
+
+
+@dataclasses.dataclass(frozen=True)
 class Transition:
     """A task was observed in a new state. An unfinished task that is no longer listed has the state "removed"."""
 
@@ -39,7 +52,8 @@ class Transition:
     reported: float | None = dataclasses.field(default=None, compare=False)
     """When the task reached this state, by its node's clock."""
     drain_timed_out: bool = dataclasses.field(default=False, compare=False)
-    """Whether `swarmd` has given up waiting for the task's connections."""
+    """Whether the task still had open connections at the drain timeout of `swarmd`."""
+    drain: Drain = dataclasses.field(default=Drain(), compare=False)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -58,6 +72,7 @@ class TaskLifetime:
     begun: float = dataclasses.field(default=math.inf, compare=False)
     """When the container started. With a healthcheck, that is before the task counts as running."""
     drain_timed_out: bool = dataclasses.field(default=False, compare=False)
+    drain: Drain = dataclasses.field(default=Drain(), compare=False)
 
     @property
     def since(self) -> float:
@@ -142,4 +157,5 @@ def _lifetime(history: list[Transition]) -> TaskLifetime:
         near=max(NEAR_SECONDS, *(transition.unseen_seconds for transition in history)),
         begun=next(transition.time for transition in history if transition.state in ("starting", "running")),
         drain_timed_out=history[-1].drain_timed_out,
+        drain=history[-1].drain,
     )

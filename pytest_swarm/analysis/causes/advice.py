@@ -17,6 +17,12 @@ from pytest_swarm.analysis.causes.stops import Ending, Stop
 from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.task_lifetimes import DEFAULT_DRAIN_SECONDS
 
+FOR_OPEN_CONNECTIONS = (
+    "Make the clients retry when a reused connection closes, or keep such connections out of the stop: swarmd waits "
+    "for them with a `swarm.drain-idle` above 5 s and above their pauses, and `swarm.ingress=http` holds those of "
+    "plain HTTP on a published port."
+)
+
 
 def _for_stale_address(context: AdviceContext) -> Advice:
     advice = "Make it resolve the name for each new connection, whatever the TTL, or connect to a virtual IP."
@@ -80,11 +86,23 @@ def _for_drain_timeout(context: AdviceContext) -> Advice:
         seconds = max(math.ceil(2 * context.max_latency), DEFAULT_DRAIN_SECONDS)
         advice = "The requests need more time. Raise the timeout above the longest, or end streams gracefully:"
         return advice, [fixes.labels("swarm.drain-timeout", f"{seconds}s")]
-    busy = "The clients kept their connections busy, and `swarmd` could not close them."
-    if context.facts.is_proxied or context.facts.has_host_ports:
-        advice = f"{busy} Shut down gracefully, or make them retry and set this label:"
-        return advice, [fixes.labels("swarm.drain-idle", "0s")]
-    return f"{busy} Shut down gracefully, or for plain HTTP set this label:", [fixes.labels("swarm.ingress", "http")]
+    busy = "The clients kept their connections busy, and swarmd could not make them reconnect. Shut down gracefully"
+    if ingress := _http_ingress(context):
+        return f"{busy}, or for plain HTTP set this label:", ingress
+    return f"{busy}, or make them retry and set this label:", [fixes.labels("swarm.drain-idle", "0s")]
+
+
+def _for_incomplete_drain(context: AdviceContext) -> Advice:
+    """A longer wait ends only idle connections: a busy one would last until the drain timeout."""
+    longer_wait = [fixes.labels("swarm.drain-idle", f"{DEFAULT_DRAIN_SECONDS}s")]
+    graceful = f"Shut down gracefully on {context.stop.facts.signal}, if the service does not yet."
+    return f"{graceful} {FOR_OPEN_CONNECTIONS}", _http_ingress(context) if context.stop.drain.busy else longer_wait
+
+
+def _http_ingress(context: AdviceContext) -> list[fixes.Fix]:
+    """The ingress has no effect on a virtual IP or a host-mode port."""
+    is_bypassed = context.facts.is_proxied or context.facts.has_host_ports
+    return [] if is_bypassed else [fixes.labels("swarm.ingress", "http")]
 
 
 def _for_errors_while_stopping(context: AdviceContext) -> Advice:
@@ -225,8 +243,15 @@ class Cause(Enum):
     DRAIN_TIMEOUT = (
         "a task was stopped at its drain timeout",
         "drain-timeout",
-        "a task still had open connections at its drain timeout",
+        "a task still had open connections at swarmd's drain timeout",
         _for_drain_timeout,
+    )
+    DRAIN_INCOMPLETE = (
+        "a task was stopped before its connections were closed",
+        "drain-incomplete",
+        "a task still had open connections when swarmd stopped waiting for them",
+        _for_incomplete_drain,
+        Trait.CUT_BY_A_STOP,
     )
     ERRORS_WHILE_STOPPING = (
         "a task returned errors while it was stopping",
@@ -390,7 +415,8 @@ QUOTING_CAUSES = VERSION_SKEW_CAUSES | VAGUE_CAUSES | {Cause.DURING_MIGRATION, C
 DOWN_CAUSES = frozenset(cause for cause in Cause if Trait.NO_TASK_SERVED in cause.traits)
 START_CAUSES = frozenset({Cause.NOT_LISTENING, Cause.NOT_READY, Cause.HEALTHY_TOO_EARLY})
 """These losses belong to the version whose task started."""
-STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})
+CUT_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT, Cause.DRAIN_INCOMPLETE})
+STOP_CAUSES = CUT_CAUSES | {Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE}
 """These losses belong to the version whose task stopped."""
 
 

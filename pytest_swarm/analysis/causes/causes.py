@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes import evidence, fixes
 from pytest_swarm.analysis.causes.advice import (
+    CUT_CAUSES,
     DOWN_CAUSES,
     QUOTING_CAUSES,
     START_CAUSES,
@@ -284,7 +285,7 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         difference=_difference(cause, run),
         service=service,
         full_name=facts.full_name,
-        evidence=_evidence(blame, facts, settings, services),
+        evidence=(*evidence.of_drain(context.stop.drain), *_evidence(blame, facts, settings, services)),
         preexisting=why_preexisting(blame, services),
         rests_on_timing=rests_on_timing,
         logged_failures=frozenset((loss.facts.caller, loss.failure) for loss in blame.losses if loss.failure),
@@ -334,7 +335,7 @@ def _context(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     was_replaced = any(loss.gap for loss in blame.losses)
     facts = dataclasses.replace(facts, has_stale_upstreams=not run.reaches_new_tasks, was_replaced=was_replaced)
     # An interrupted request would have taken at least as long as it ran.
-    interrupted = entries if blame.cause in (Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT) else ()
+    interrupted = entries if blame.cause in CUT_CAUSES else ()
     return AdviceContext(
         facts=facts,
         max_latency=max(

@@ -14,7 +14,8 @@ from pytest_swarm.analysis.causes.upstream_errors import without_request
 from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.analysis.log_errors import last_message, relevant_line, shortened
 from pytest_swarm.analysis.phases import operations_in
-from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, Drain, TaskLifetime
+from pytest_swarm.runtime.messages import counted
 
 Row = tuple[str, str]
 """A label and a text."""
@@ -62,6 +63,14 @@ def account_of_caller(losses: Sequence[Loss]) -> Iterator[Row]:
         yield "log", f"{facts.caller}: {shortened(without_request(facts.redact(line)))}"
     elif facts.proxy and not facts.upstream_errors and any(loss.is_from_proxy for loss in losses):
         yield "seen", f"no line of {facts.proxy.title}'s log explains these; check that it has {facts.proxy.logging}"
+
+
+def of_drain(drain: Drain) -> Iterator[Row]:
+    if drain.is_incomplete:
+        counts = {"busy connection": drain.busy, "idle connection": drain.idle}
+        left_open = " and ".join(counted(count, noun) for noun, count in counts.items() if count)
+        announced = f", and had announced the close of {drain.announced} more" if drain.announced else ""
+        yield "seen", f"swarmd stopped waiting for {left_open} of the task{announced}"
 
 
 def changed_callees(facts: ServiceFacts, services: Sequence[Circumstances]) -> Iterator[Row]:

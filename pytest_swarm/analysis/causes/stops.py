@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.task_lifetimes import KILLED_EXIT_CODE, TaskLifetime
+from pytest_swarm.analysis.task_lifetimes import KILLED_EXIT_CODE, Drain, TaskLifetime
 
 
 class Ending(enum.Enum):
@@ -32,6 +32,7 @@ class Stop:
     images: tuple[str, ...] = ()
     seconds: float = 0.0
     """From that task's withdrawal to its exit."""
+    drain: Drain = dataclasses.field(default_factory=Drain)
 
 
 def stop_behind(losses: Sequence[Entry], tasks: Sequence[TaskLifetime], stops: Mapping[str, TaskFacts]) -> Stop:
@@ -43,9 +44,10 @@ def stop_behind(losses: Sequence[Entry], tasks: Sequence[TaskLifetime], stops: M
     for entry in losses:
         losses_by_task[_task_of(entry, stopped)].append(entry)
     worst = max(losses_by_task, key=lambda task_id: len(losses_by_task[task_id]))
-    ending = _ending(stopped[worst], stops[worst], losses_by_task[worst])
+    task = stopped[worst]
+    ending = _ending(task, stops[worst], losses_by_task[worst])
     images = tuple(dict.fromkeys(stops[task_id].image for task_id in losses_by_task))
-    return Stop(stops[worst], ending, images, stopped[worst].finished - stopped[worst].left_service)
+    return Stop(stops[worst], ending, images, task.finished - task.left_service, task.drain)
 
 
 def _task_of(entry: Entry, stopped: Mapping[str, TaskLifetime]) -> str:

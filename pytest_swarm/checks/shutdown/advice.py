@@ -234,8 +234,9 @@ def _cost(cause: ShutdownCause, stop: ObservedStop, engine: str) -> str:
     delay = f", and each stop takes {stop.exit_seconds:.0f} s" if stop.was_killed else ""
     if engine != "docker":
         return (
-            "swarmd hides this, because it drains a task before signalling it. Only busy keep-alive clients, and "
-            f"requests that outlast the drain timeout, are at risk{delay}. Docker's swarm mode does not drain."
+            "swarmd hides this, because it drains a task before signalling it. Only connections whose close it cannot "
+            f"announce, as with TLS, and requests that outlast the drain timeout are at risk{delay}. Docker's swarm "
+            "mode does not drain."
         )
     if cause in (ShutdownCause.OWN_TIMEOUT, ShutdownCause.PAUSE_TOO_SHORT, ShutdownCause.GRACE_TOO_SHORT):
         lost = f"requests slower than {2 + stop.first_loss:.0f} s"

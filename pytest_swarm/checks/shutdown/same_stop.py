@@ -8,7 +8,7 @@ from typing import TypeVar
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
-from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.advice import FOR_OPEN_CONNECTIONS, Cause
 from pytest_swarm.analysis.causes.fixes import (
     GRACE_PERIOD,
     STOP_FIRST_LIMIT,
@@ -105,11 +105,13 @@ def despite_graceful_stop(run: Measured, harm: Harm, evidence: str, waited_secon
 
     The server was seen to wait so long for a request that it had read.
     """
-    if harm.kind is not Cause.STOPPED_BUSY or fails_at_stops(run, harm.service):
+    if harm.kind not in (Cause.STOPPED_BUSY, Cause.DRAIN_INCOMPLETE) or fails_at_stops(run, harm.service):
         return
     records = [entry.record for entry in harm.losses if not entry.record.follows]
     proof = Source.STOPS("seen", evidence)
-    if records and all(was_cut_on_reuse(record) and record.seconds < waited_seconds for record in records):
+    if harm.kind is Cause.DRAIN_INCOMPLETE:
+        yield harm.claim.proven_by(proof.with_fix(FOR_OPEN_CONNECTIONS, harm.settings)).about(harm)
+    elif records and all(was_cut_on_reuse(record) and record.seconds < waited_seconds for record in records):
         advice = retry_advice(is_of_locust_file=records[0].reused is None)
         yield claim_of_cause(Cause.CLOSED_IDLE, proof.with_fix(*advice)).about(harm)
     else:

@@ -8,12 +8,13 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import math
+import re
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.phases import Replacement
-from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.analysis.task_lifetimes import Drain, Transition
 from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.cluster.services.service_spec import version_of_tasks
 from pytest_swarm.runtime import clock
@@ -21,6 +22,7 @@ from pytest_swarm.runtime import clock
 _FAST_POLL_SECONDS = 0.2
 _IDLE_POLL_SECONDS = 1.0
 _FINAL_STATES = ("complete", "shutdown", "failed", "rejected", "orphaned", "removed")
+_DRAIN_CLAUSE = re.compile(r"(?:announced the close of|stopped waiting for) (\d+) (busy |idle |)connection")
 
 Tasks = Sequence[Mapping[str, Any]]
 Follower = Callable[[Tasks], None]
@@ -114,9 +116,9 @@ class TaskObserver:
             states = (str(task["Status"]["State"]), str(task["DesiredState"]))
             last = self._latest.get(task["ID"])
             if last is None or (last.state, last.desired) != states:
-                self._add(_transition_of(task, now, unseen))
-            elif _has_drain_timed_out(task):  # a removed task may never be seen in its last state
-                self._latest[last.task] = dataclasses.replace(last, drain_timed_out=True)
+                self._add(_with_drain(_transition_of(task, now, unseen), task["Status"]))
+            elif last.state == "running":  # a removed task may never be seen in its last state
+                self._latest[last.task] = _with_drain(last, task["Status"])
         self._is_changing = any(
             (task["Status"]["State"] == "running") != (task["DesiredState"] == "running") for task in tasks
         )
@@ -145,13 +147,14 @@ def _transition_of(task: Mapping[str, Any], now: float, unseen: float) -> Transi
         version=version_of_tasks(task.get("Spec") or {}),
         created=parse_timestamp(created) if created else None,
         reported=parse_timestamp(reported) if reported else None,
-        drain_timed_out=_has_drain_timed_out(task),
     )
 
 
-def _has_drain_timed_out(task: Mapping[str, Any]) -> bool:
-    """The Engine API has no field for that, so `swarmd` adds this prefix and a count to the task's error."""
-    return any(error.startswith("drain timeout: ") for error in (task["Status"].get("Err") or "").split("; "))
+def _with_drain(transition: Transition, status: Mapping[str, Any]) -> Transition:
+    """The Engine API has no fields for a drain, so `swarmd` adds clauses to the task's error and message."""
+    has_timed_out = any(error.startswith("drain timeout: ") for error in (status.get("Err") or "").split("; "))
+    counts = {kind.strip() or "announced": int(n) for n, kind in _DRAIN_CLAUSE.findall(status.get("Message") or "")}
+    return dataclasses.replace(transition, drain_timed_out=has_timed_out, drain=Drain(**counts))
 
 
 def replacements(transitions: Sequence[Transition], started: float, finished: float) -> tuple[Replacement, ...]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.candidates.candidate import Candidate
+from pytest_swarm.analysis.causes.candidates.candidate import Candidate, Condition
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.keep_alive_race import was_cut_on_reuse
 from pytest_swarm.analysis.causes.proxies import HAPROXY
@@ -19,27 +19,50 @@ from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, T
 
 def stops(run: Circumstances) -> Iterator[Candidate]:
     for task in run.tasks:
-        since = task.left_service - task.near
-        stop = Candidate(Cause.STOPPED_BUSY, Symptom.CUT, since, task.finished + NEAR_SECONDS, task)
-        if task.drain_timed_out:
-            stop = dataclasses.replace(stop, cause=Cause.DRAIN_TIMEOUT)
-        yield dataclasses.replace(
-            stop,
-            refuted_by=[partial(_is_no_cut, task), _was_idle, partial(_is_proxys_race, task)],
-            doubted_by=[partial(_was_routed_late, task)],
-            unproven_by=[_is_in_a_series],
-        )
-        race = Cause.DRAIN_TIMEOUT if task.drain_timed_out else Cause.CLOSED_IDLE
-        yield dataclasses.replace(stop, cause=race, refuted_by=[partial(_is_no_race, task)])
-        # A task's network may go before its connections are closed.
-        yield dataclasses.replace(stop, symptoms=Symptom.TIMEOUT, refuted_by=[partial(_was_not_left_hanging, task)])
-        yield dataclasses.replace(
-            stop,
-            cause=Cause.ERRORS_WHILE_STOPPING,
-            symptoms=Symptom.ERROR,
-            refuted_by=[partial(_is_error_in_service, task)],
-            unproven_by=[lambda loss: Symptom.CUT in symptoms_of(loss)],
-        )
+        for stop in _faults_of_stop(task):
+            if task.drain_timed_out and stop.cause is not Cause.ERRORS_WHILE_STOPPING:
+                yield dataclasses.replace(stop, cause=Cause.DRAIN_TIMEOUT)
+            elif task.drain.is_incomplete:
+                yield from _split_by_connection(stop, partial(_was_left_open, task))
+            else:
+                yield stop
+
+
+def _split_by_connection(stop: Candidate, was_left_open: Condition) -> Iterator[Candidate]:
+    """The losses on connections that `swarmd` stopped waiting for are its own, however they look."""
+    yield dataclasses.replace(stop, refuted_by=[*stop.refuted_by, was_left_open])
+    refuted_by = [*stop.refuted_by, lambda loss: not was_left_open(loss)]
+    yield dataclasses.replace(stop, cause=Cause.DRAIN_INCOMPLETE, refuted_by=refuted_by)
+
+
+def _faults_of_stop(task: TaskLifetime) -> Iterator[Candidate]:
+    stop = Candidate(Cause.STOPPED_BUSY, Symptom.CUT, task.left_service - task.near, task.finished + NEAR_SECONDS, task)
+    yield dataclasses.replace(
+        stop,
+        refuted_by=[partial(_is_no_cut, task), _was_idle, partial(_is_proxys_race, task)],
+        doubted_by=[partial(_was_routed_late, task)],
+        unproven_by=[_is_in_a_series],
+    )
+    yield dataclasses.replace(stop, cause=Cause.CLOSED_IDLE, refuted_by=[partial(_is_no_race, task)])
+    # A task's network may go before its connections are closed.
+    yield dataclasses.replace(stop, symptoms=Symptom.TIMEOUT, refuted_by=[partial(_was_not_left_hanging, task)])
+    yield dataclasses.replace(
+        stop,
+        cause=Cause.ERRORS_WHILE_STOPPING,
+        symptoms=Symptom.ERROR,
+        refuted_by=[partial(_is_error_in_service, task)],
+        unproven_by=[lambda loss: Symptom.CUT in symptoms_of(loss)],
+    )
+
+
+def _was_left_open(task: TaskLifetime, loss: Loss) -> bool:
+    """Whether the request may have failed with a connection that the task had at its withdrawal."""
+    if symptoms_of(loss) == Symptom.ERROR:
+        # An application turns its failed call into an error of its own, and need not log why.
+        is_called_by_application = loss.facts.is_proxied and not loss.facts.proxy
+        return is_called_by_application and loss.is_server_error and not (loss.was_received or loss.logging_tasks)
+    is_new = loss.record.reused is False or loss.record.nth_on_connection == 1
+    return loss.facts.is_proxied or not is_new or loss.began < task.left_service
 
 
 def _is_no_cut(task: TaskLifetime, loss: Loss) -> bool:

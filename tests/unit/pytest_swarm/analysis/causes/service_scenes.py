@@ -9,6 +9,7 @@ from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK
 from pytest_swarm.analysis.causes.service_facts import StaleAddress, TaskFacts
 from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.phases import Replacement
+from pytest_swarm.analysis.task_lifetimes import Drain
 from swarm_loadgen.record import Shape
 from tests.unit.pytest_swarm.analysis.causes.scenes import (
     BOTH_SERVE,
@@ -281,6 +282,27 @@ fault(
     new_connection={"log": [1], "cause": Cause.STOPPED_BUSY},
     no_log={"reused": True, "cause": Cause.STOPPED_BUSY},
     received={"reused": True, "log": [0], "cause": Cause.STOPPED_BUSY},
+)
+LEFT_OPEN = replace(OLD, stop_requested=22.0, drain=Drain(announced=3, busy=2))
+BACK_END = {"outcome": 500, "is_proxied": True, "reused": False} | BY_NAME
+fault(
+    "drain_incomplete",
+    {"at": 24.8, "reused": True, "tasks": [LEFT_OPEN, NEW, OTHER]},
+    Cause.DRAIN_INCOMPLETE,
+    never_read={"log": [1], "cause": Cause.DRAIN_INCOMPLETE},
+    locust_file={"reused": None, "cause": Cause.DRAIN_INCOMPLETE},
+    silent_stream={"reused": False, "at": 15.0, "seconds": 10.0, "cause": Cause.DRAIN_INCOMPLETE},
+    idle={"tasks": [replace(LEFT_OPEN, drain=Drain(idle=1)), NEW, OTHER], "cause": Cause.DRAIN_INCOMPLETE},
+    back_end=BACK_END | {"cause": Cause.DRAIN_INCOMPLETE},
+    back_end_logged=logged(Failure.CUT, at=24.8) | BACK_END | {"cause": Cause.DRAIN_INCOMPLETE},
+    back_end_refused=logged(Failure.NOT_CONNECTED, at=24.8) | BACK_END,
+    back_end_goes_on_failing=BACK_END | {"others": [(26.5, "", 500)]},
+    error_behind_a_proxy=BACK_END | {"proxy": NGINX, "cause": Cause.ERRORS_WHILE_STOPPING},
+    own_error={"outcome": 500, "cause": Cause.ERRORS_WHILE_STOPPING},
+    new_connection={"reused": False, "cause": Cause.STOPPED_BUSY},
+    all_announced={"tasks": [replace(LEFT_OPEN, drain=Drain(announced=3)), NEW, OTHER], "cause": Cause.STOPPED_BUSY},
+    other_task={"task": "other"},
+    timed_out={"tasks": [replace(LEFT_OPEN, drain_timed_out=True), NEW, OTHER], "cause": Cause.DRAIN_TIMEOUT},
 )
 fault(
     "task_starting",

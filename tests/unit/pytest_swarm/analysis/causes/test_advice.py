@@ -14,6 +14,7 @@ from pytest_swarm.analysis.causes.proxies import TRAEFIK
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
+from pytest_swarm.analysis.task_lifetimes import Drain
 from tests.support.advice import advice_for_cause
 from tests.unit.pytest_swarm import proofs
 
@@ -55,6 +56,23 @@ def test_a_drain_timeout_gets_the_label_that_fits_its_requests(drained, slowest,
     _, settings = advice_for_cause(Cause.DRAIN_TIMEOUT, facts, slowest, stop=Stop(seconds=drained))
 
     assert f"labels={{{label}}}" in settings
+
+
+@pytest.mark.parametrize(
+    ("drain", "is_proxied", "label"),
+    [
+        (Drain(idle=1), False, "swarm.drain-idle"),
+        (Drain(idle=1), True, "swarm.drain-idle"),
+        (Drain(busy=2, idle=1), False, "swarm.ingress"),
+        (Drain(busy=2), True, ""),
+    ],
+)
+def test_an_incomplete_drain_gets_only_a_label_that_helps(drain: Drain, is_proxied: bool, label: str) -> None:
+    facts = dataclasses.replace(DEPLOYED, is_proxied=is_proxied)
+
+    _, settings = advice_for_cause(Cause.DRAIN_INCOMPLETE, facts, 1.0, stop=Stop(drain=drain))
+
+    assert "".join(re.findall(r'"(swarm[^"]+)"', settings)) == label
 
 
 def test_programs_still_match_on_the_value() -> None:

@@ -80,3 +80,17 @@ def test_a_graceful_server_is_not_told_to_become_one(request_number: int, waited
 
     assert problem.code == code
     assert fix in problem.fix + problem.config
+
+
+def test_a_graceful_server_is_not_blamed_for_connections_that_swarmd_left_open() -> None:
+    stop = structs.replace(STOP, abandoned=0, was_killed=False, waited_seconds=1.5)
+    audit = ShutdownAudit(service="web", is_own_request=True, stops=(stop,))
+    run = release(Audits(shutdown=audit), (Cause.DRAIN_INCOMPLETE, range(160, 161)))
+    label = fixes.labels("swarm.drain-idle", "60s")
+
+    (problem,) = problems_of(
+        replace(run, inferred=(proofs.revised(run.inferred[0], full_name="web", settings=[label]),))
+    )
+
+    assert (problem.code, problem.fixes) == ("drain-incomplete", (label,))
+    assert problem.fix.startswith("Make the clients retry")

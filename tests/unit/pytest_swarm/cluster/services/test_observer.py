@@ -9,7 +9,7 @@ import pytest
 from docker.errors import NotFound
 
 from pytest_swarm.analysis.phases import Operation, Replacement, phase_at, slots_replaced_at, split_into_phases
-from pytest_swarm.analysis.task_lifetimes import Transition, lifetimes_of
+from pytest_swarm.analysis.task_lifetimes import Drain, Transition, lifetimes_of
 from pytest_swarm.cluster.services import observer as observer_module
 from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 
@@ -44,6 +44,26 @@ def test_the_tasks_of_a_removed_service_have_ended(error: str) -> None:
     assert life.started < life.finished == observer.transitions[-1].time
     assert not life.has_failed
     assert life.drain_timed_out is bool(error)
+
+
+@pytest.mark.parametrize("state", ["shutdown", "running"], ids=["stopped", "removed while it stops"])
+@pytest.mark.parametrize(
+    ("message", "drain"),
+    [
+        ("shutdown", Drain()),
+        ("shutdown; announced the close of 1 connection", Drain(announced=1)),
+        ("shutdown; stopped waiting for 1 idle connection", Drain(idle=1)),
+        ("shutdown; announced the close of 30 connections; stopped waiting for 2 busy connections", Drain(30, 2)),
+    ],
+)
+def test_the_message_of_a_task_reports_its_drain(state: str, message: str, drain: Drain) -> None:
+    responses = [[TASK], [TASK | {"Status": {"State": state, "Message": message}}], []]
+    observer = TaskObserver(iter(responses).__next__)
+
+    for _ in responses:
+        observer.poll()
+
+    assert [life.drain for life in lifetimes_of(observer.transitions)] == [drain]
 
 
 def test_a_transition_records_the_time_since_the_last_poll() -> None:
