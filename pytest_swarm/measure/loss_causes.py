@@ -97,6 +97,18 @@ class LossInspection:
         facts = self._facts(service)
         return facts if facts.has_healthcheck else self._try(facts, ())
 
+    def serves(self, service: WatchedService, entry: Entry) -> bool:
+        """Whether the request went to the service directly, or through proxies that have no other upstream."""
+        port = entry.record.target.rpartition(":")[2]
+        owners = (each for each in self._services if port in map(str, self._own_ports(each)))
+        first = next(owners, self._entrance)
+        for name in callers_from([first.name], self._callees):
+            if name == service.name:
+                return True
+            if len(self._callees[name]) != 1 or not self._inspect(self._by_name[name]).proxy:
+                break
+        return False
+
     def _callees_of(self, caller: WatchedService) -> set[str]:
         """A new task that got no request has opened no connection, so the stopped versions count too."""
         current = dict.fromkeys(self._outgoing[caller].ports, math.inf)

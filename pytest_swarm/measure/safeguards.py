@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
+import functools
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, Safeguards, hidden_loss, safeguards_used
+from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, hidden_loss, safeguards_used
+from pytest_swarm.analysis.causes.long_requests import longest_beyond_grace
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.launcher import has_local_network
@@ -25,17 +28,21 @@ def hidden_losses(
     # The owners of an existing swarm have chosen its orchestrator.
     if load.swarm.engine.name != "orchestrator" or not has_local_network(load.swarm):
         return ()
-    changed = [service for service in services if service.new.tasks]
-    used = {each: safeguards_used(each.new.tasks, each.service.transitions, each.stops, operations) for each in changed}
-    for service, safeguards in used.items():
-        is_restart = safeguards.drained_replicas or safeguards.overruled
-        if is_restart and service.name in load.config.budget.downtimes:
-            used[service] = Safeguards()
-    if not any(used.values()):
-        return ()
-    inspection = LossInspection(load, services, ledger, reads)
-    found = []
-    for service, safeguards in used.items():
-        if safeguards and (facts := inspection.facts_on_path(service)):
-            found.append(hidden_loss(safeguards, facts))
-    return tuple(filter(None, found))
+    # Most loads need no safeguard, and an inspection runs commands in the tasks.
+    inspection = functools.cache(lambda: LossInspection(load, services, ledger, reads))
+
+    def loss_at(service: WatchedService) -> HiddenLoss | None:
+        used = safeguards_used(service.new.tasks, service.service.transitions, service.stops, operations)
+        if service.name in load.config.budget.downtimes:
+            if used.drained_replicas or used.overruled:
+                return None
+        elif (service.spec.get("Labels") or {}).get("swarm.drain") != "off":
+            longest = longest_beyond_grace(
+                ledger, service.lifetimes, service.stops, lambda entry: inspection().serves(service, entry)
+            )
+            used = dataclasses.replace(used, long_request=longest)
+        facts = inspection().facts_on_path(service) if used else None
+        return hidden_loss(used, facts) if facts else None
+
+    changed = [each for each in services if any(change.time > ledger.began for change in each.service.transitions)]
+    return tuple(filter(None, map(loss_at, changed)))

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice, Fix
+from pytest_swarm.analysis.causes.long_requests import seconds_at_task
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck
 from pytest_swarm.analysis.causes.stops import Stop
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.metrics import HIDDEN_KEY
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, of_kind
+from pytest_swarm.analysis.responses.changes import endpoint_of
 from pytest_swarm.analysis.sample import is_sample
-from pytest_swarm.analysis.task_lifetimes import TaskLifetime, Transition, lifetimes_of
+from pytest_swarm.analysis.task_lifetimes import SIGNAL_SECONDS, TaskLifetime, Transition, lifetimes_of
 
 UPDATE_CONFIG = "update_config"
 ROLLBACK_CONFIG = "rollback_config"
@@ -50,9 +54,11 @@ class Safeguards:
     """The sections whose policy stops all replicas at once, with the number of those."""
     drained_replicas: int = 0
     """How many replicas a drained node ran, if it ran all, and one of them served until a replacement did."""
+    long_request: Entry | None = None
+    """The longest request that a drain waits for, and a stop on Docker would cut."""
 
     def __bool__(self) -> bool:
-        return bool(self.awaited_listening or self.overruled or self.drained_replicas)
+        return bool(self.awaited_listening or self.overruled or self.drained_replicas or self.long_request)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -127,7 +133,7 @@ def _replicas_bridged(
 
 def hidden_loss(used: Safeguards, facts: ServiceFacts) -> HiddenLoss | None:
     """Return None if the service's newest version needs none of these safeguards."""
-    parts = [*_of_start(used, facts), *_of_policy(used, facts), *_of_drain(used, facts)]
+    parts = [*_of_start(used, facts), *_of_policy(used, facts), *_of_drain(used, facts), *_of_grace(used, facts)]
     if not parts:
         return None
     is_named = not facts.is_measured or facts.form is fixes.Form.COMPOSE
@@ -157,6 +163,18 @@ def _of_policy(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:
             f"The {section.removesuffix('_config')} policy of {facts.name} is stop-first for all {replicas} replicas "
             "at once: swarmd kept one serving, but Docker stops them all. Replace one task at a time",
             [Fix(f"deploy.{section}.parallelism", 1)],
+        )
+
+
+def _of_grace(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:
+    if used.long_request:
+        route = facts.redact(" ".join(endpoint_of(used.long_request.record)))
+        seconds = seconds_at_task(used.long_request)
+        yield (
+            f"{route} took {seconds:.1f} s: swarmd waits for such a request before it stops a task of {facts.name}, "
+            f"but Docker kills the task after {SIGNAL_SECONDS:g} s and its grace period of "
+            f"{facts.newest.grace_seconds:g} s. Raise stop_grace_period, and finish such requests on the stop signal",
+            [fixes.stop_grace_period(math.ceil(2 * seconds))],
         )
 
 

@@ -99,6 +99,12 @@ class TaskFacts:
         return text + (":" if settings else "."), settings
 
 
+def newest_of(tasks: Mapping[str, TaskFacts]) -> TaskFacts:
+    """Return the version that appeared last. After a rollback, that is still the one to fix."""
+    versions = {task.version: task for task in tasks.values()}
+    return next(reversed(versions.values()), TaskFacts())
+
+
 @dataclasses.dataclass(frozen=True)
 class StaleAddress:
     """One service kept connecting to a stopped task of another. Times are seconds since the epoch."""
@@ -202,9 +208,7 @@ class ServiceFacts:
 
     @property
     def newest(self) -> TaskFacts:
-        """The version that appeared last. After a rollback, that is still the one to fix."""
-        versions = {task.version: task for task in self.stops.values()}
-        return next(reversed(versions.values()), TaskFacts())
+        return newest_of(self.stops)
 
     @property
     def has_one_version(self) -> bool:

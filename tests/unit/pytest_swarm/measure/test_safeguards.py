@@ -16,7 +16,8 @@ from tests.unit.pytest_swarm.analysis.causes.test_hidden_losses import ran
 
 
 def updated(name: str, check: tuple[str, ...]) -> Any:
-    service = mock.Mock(stops={"new": TaskFacts(healthcheck=check)})
+    service = mock.Mock(stops={"new": TaskFacts(healthcheck=check)}, lifetimes=())
+    service.spec = {}
     service.name = name
     service.new.tasks = [NewTask("new", 1, "update_config", "start-first")]
     service.service.transitions = [*ran("old", 0, 15), *ran("new", 14)]
@@ -37,9 +38,11 @@ def test_which_services_are_inspected_and_named(monkeypatch, engine, network, ch
     on_path = {"web": ServiceFacts(replicas=1, order="start-first", has_healthcheck=False, awaits_listening=True)}
     facts_on_path = mock.Mock(side_effect=lambda service: on_path.get(service.name))
     monkeypatch.setattr(safeguards, "LossInspection", lambda *_: SimpleNamespace(facts_on_path=facts_on_path))
-    load: Any = SimpleNamespace(swarm=SimpleNamespace(engine=engine_named(engine), network=network))
+    load = mock.Mock(swarm=SimpleNamespace(engine=engine_named(engine), network=network))
+    load.config.budget.downtimes = {}
+    ledger = mock.Mock(began=1.0, phases=())
 
-    found = safeguards.hidden_losses(load, [updated("web", check), updated("worker", check)], mock.Mock(), (), ())
+    found = safeguards.hidden_losses(load, [updated("web", check), updated("worker", check)], ledger, (), ())
 
     assert [call.args[0].name for call in facts_on_path.call_args_list] == inspected
     assert [loss.fixes[0].service for loss in found] == named
