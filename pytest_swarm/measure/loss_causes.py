@@ -11,7 +11,7 @@ from pytest_swarm.analysis.causes.blame import Replayed
 from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, with_unobserved
 from pytest_swarm.analysis.causes.exceptions import match_exceptions
 from pytest_swarm.analysis.causes.healthchecks import paths_to_check
-from pytest_swarm.analysis.causes.paths import callers_from
+from pytest_swarm.analysis.causes.paths import callers_from, relays_from
 from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
 from pytest_swarm.analysis.causes.recording import RunRecording
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
@@ -102,12 +102,10 @@ class LossInspection:
         port = entry.record.target.rpartition(":")[2]
         owners = (each for each in self._services if port in map(str, self._own_ports(each)))
         first = next(owners, self._entrance)
-        for name in callers_from([first.name], self._callees):
-            if name == service.name:
-                return True
-            if len(self._callees[name]) != 1 or not self._inspect(self._by_name[name]).proxy:
-                break
-        return False
+        return service.name in relays_from(first.name, self._callees, self._is_proxy)
+
+    def _is_proxy(self, name: str) -> bool:
+        return bool(self._callees[name]) and self._inspect(self._by_name[name]).proxy is not None
 
     def _callees_of(self, caller: WatchedService) -> set[str]:
         """A new task that got no request has opened no connection, so the stopped versions count too."""
@@ -131,7 +129,6 @@ class LossInspection:
         swarm = self._swarm
         service = watched.service
         caller = self._by_name.get(self._callers[watched.name])
-        callees = self._callees[watched.name]
         facts = facts_from_spec(watched.spec, swarm.engine, is_proxied=caller is not None)
         form = form_of(swarm, watched.spec)
         rollback_order = lookup(watched.after, "Spec.RollbackConfig.Order") or "stop-first"
@@ -148,8 +145,8 @@ class LossInspection:
             is_measured=watched is self._measured,
             is_entrance=watched is self._entrance,
             own_ports=self._own_ports(watched),
-            callees=frozenset(callees),
-            is_proxy=bool(callees) and self._inspect(watched).proxy is not None,
+            callees=frozenset(self._callees[watched.name]),
+            is_proxy=self._is_proxy(watched.name),
             changed_settings=changed_settings(watched.before["Spec"], watched.spec),
             deploy_changes=deploy_changes(watched.before["Spec"], watched.spec),
             empty_volumes=observed_empty_volumes(swarm, watched),

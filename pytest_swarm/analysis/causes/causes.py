@@ -246,7 +246,7 @@ def _findings(services: Sequence[Circumstances], replayed: Replayed, try_fixes: 
         return _finding(blame, facts, services, replayed=blame.cause in replayed.values())
 
     def without_losses(cause: Cause, loss: Loss) -> LossCause:
-        return dataclasses.replace(explain(Blame(cause, [loss])), count=0, requests=(), losses=())
+        return explain(Blame(cause, [loss])).with_losses(())
 
     for blame in blames:
         hidden = []
@@ -273,14 +273,12 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
-    # A virtual IP does not help a caller that opens no new connection.
     return LossCause(
         cause=cause,
-        count=len(entries),
-        requests=tuple(entry.record.request_id for entry in entries[:_EXAMPLES]),
+        count=0,
+        requests=(),
         proof=proof and proof.with_fix(advice, fixes.for_service(settings, fixed, facts.form)),
         first=first,
-        losses=entries,
         stopped_images=context.stop.images,
         difference=_difference(cause, run),
         service=service,
@@ -289,7 +287,7 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         preexisting=why_preexisting(blame, services),
         rests_on_timing=rests_on_timing,
         logged_failures=frozenset((loss.facts.caller, loss.failure) for loss in blame.losses if loss.failure),
-    )
+    ).with_losses(entries)
 
 
 def _rests_on_timing(blame: Blame) -> bool:

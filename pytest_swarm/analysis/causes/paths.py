@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes.circumstances import Circumstances
 
@@ -18,6 +18,14 @@ def callers_from(start: Sequence[str], callees: Mapping[str, Collection[str]]) -
                 callers[callee] = caller
                 queue.append(callee)
     return callers
+
+
+def relays_from(first: str, callees: Mapping[str, Collection[str]], is_proxy: Callable[[str], bool]) -> Iterator[str]:
+    """Yield the services that have a request to `first` for all of its time: a proxy hands it to its only upstream."""
+    for name in callers_from([first], callees):
+        yield name
+        if len(callees[name]) != 1 or not is_proxy(name):
+            return
 
 
 def path_to(target: str, services: Sequence[Circumstances]) -> list[Circumstances]:

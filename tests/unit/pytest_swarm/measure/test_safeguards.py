@@ -13,6 +13,7 @@ from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.measure import safeguards
 from tests.unit.pytest_swarm.analysis.causes.test_hidden_losses import ran
+from tests.unit.pytest_swarm.measure.scripted_load import HEALTHCHECK, ScriptedLoad
 
 
 def updated(name: str, check: tuple[str, ...]) -> Any:
@@ -46,3 +47,15 @@ def test_which_services_are_inspected_and_named(monkeypatch, engine, network, ch
 
     assert [call.args[0].name for call in facts_on_path.call_args_list] == inspected
     assert [loss.fixes[0].service for loss in found] == named
+
+
+@pytest.mark.parametrize(("labels", "is_hidden"), [({}, True), ({"swarm.drain": "off"}, False)])
+def test_long_requests_are_owed_to_a_drain(tmp_path, monkeypatch, labels: dict[str, str], is_hidden: bool) -> None:
+    load = ScriptedLoad(tmp_path, monkeypatch, "")
+    load.spec["Labels"] = labels
+    for second in range(-5, 12):
+        load.delay(second, 13)
+
+    result = load.measure(lambda: load.update((3, 10), (5, 12), HEALTHCHECK))
+
+    assert ("swarm mode can lose requests to shop" in result.verdict()) is is_hidden

@@ -11,6 +11,7 @@ import pytest
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.hidden_losses import Safeguards, hidden_loss
 from pytest_swarm.analysis.causes.long_requests import longest_beyond_grace
+from pytest_swarm.analysis.causes.paths import relays_from
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import balance
@@ -84,6 +85,13 @@ def test_docker_would_cut_a_request(case: str) -> None:
 @pytest.mark.parametrize("case", SPARED)
 def test_a_slow_request_alone_is_no_hidden_loss(case: str) -> None:
     assert longest(**SPARED[case]) is None
+
+
+@pytest.mark.parametrize(("upstreams", "relays"), [({"web"}, ["nginx", "web"]), ({"web", "api"}, ["nginx"])])
+def test_only_a_proxy_with_one_upstream_hands_on_all_of_a_request(upstreams: set[str], relays: list[str]) -> None:
+    callees = {"nginx": upstreams, "web": {"api"}, "api": set()}
+
+    assert list(relays_from("nginx", callees, lambda name: name == "nginx")) == relays
 
 
 def test_the_fix_is_a_grace_period_that_suffices() -> None:
