@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes import evidence, fixes
 from pytest_swarm.analysis.causes.advice import (
+    CUT_CAUSES,
     DOWN_CAUSES,
     QUOTING_CAUSES,
     START_CAUSES,
@@ -245,7 +246,7 @@ def _findings(services: Sequence[Circumstances], replayed: Replayed, try_fixes: 
         return _finding(blame, facts, services, replayed=blame.cause in replayed.values())
 
     def without_losses(cause: Cause, loss: Loss) -> LossCause:
-        return dataclasses.replace(explain(Blame(cause, [loss])), count=0, requests=(), losses=())
+        return explain(Blame(cause, [loss])).with_losses(())
 
     for blame in blames:
         hidden = []
@@ -272,23 +273,21 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
-    # A virtual IP does not help a caller that opens no new connection.
     return LossCause(
         cause=cause,
-        count=len(entries),
-        requests=tuple(entry.record.request_id for entry in entries[:_EXAMPLES]),
+        count=0,
+        requests=(),
         proof=proof and proof.with_fix(advice, fixes.for_service(settings, fixed, facts.form)),
         first=first,
-        losses=entries,
         stopped_images=context.stop.images,
         difference=_difference(cause, run),
         service=service,
         full_name=facts.full_name,
-        evidence=_evidence(blame, facts, settings, services),
+        evidence=(*evidence.of_drain(context.stop.drain), *_evidence(blame, facts, settings, services)),
         preexisting=why_preexisting(blame, services),
         rests_on_timing=rests_on_timing,
         logged_failures=frozenset((loss.facts.caller, loss.failure) for loss in blame.losses if loss.failure),
-    )
+    ).with_losses(entries)
 
 
 def _rests_on_timing(blame: Blame) -> bool:
@@ -334,7 +333,7 @@ def _context(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     was_replaced = any(loss.gap for loss in blame.losses)
     facts = dataclasses.replace(facts, has_stale_upstreams=not run.reaches_new_tasks, was_replaced=was_replaced)
     # An interrupted request would have taken at least as long as it ran.
-    interrupted = entries if blame.cause in (Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT) else ()
+    interrupted = entries if blame.cause in CUT_CAUSES else ()
     return AdviceContext(
         facts=facts,
         max_latency=max(
