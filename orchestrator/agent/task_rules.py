@@ -196,7 +196,10 @@ class TaskStateMachine:
         self._set_status(timed_out_status if timed_out else waiting_status)
 
     def record_drain(self, report: DrainReport) -> None:
+        """Report the end of the drain at once, because a removed task is never listed in its last state."""
         self._drain_clauses += report.clauses
+        if report.clauses:
+            self._set_status(replace(self.status, message="; ".join([self.status.message, *report.clauses])))
 
     def record_ports(self, ports: tuple[int, ...]) -> None:
         """Record the task's listening ports for later tasks, and report published ports without a listener."""

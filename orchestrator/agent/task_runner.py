@@ -22,6 +22,8 @@ FIRST_RETRY_S, MAX_RETRY_S = 0.1, 5.0
 IN_FLIGHT_POLL_INTERVAL_S = 0.02
 QUIET_MOMENT_TIMEOUT_S = 1.5
 """How long a stop waits for a moment at which even the connections that are never idle have no in-flight request."""
+LISTED_S = 0.5
+"""How long a removed task that had open connections stays listed with its report, for clients that poll."""
 
 
 class TaskEnvironment(Struct, frozen=True):
@@ -167,8 +169,10 @@ class TaskRunner:
 
     async def _stop(self) -> None:
         # A response that waited for the daemon when the container exits would be lost.
-        self._machine.record_drain(self._node.connections.end_drain(self._machine.status.process_id))
-        await self._node.engine.stop(self._task)
+        report = self._node.connections.end_drain(self._machine.status.process_id)
+        self._machine.record_drain(report)
+        is_notable = self._task.desired_state is TaskState.REMOVE and (report.busy or report.idle)
+        await asyncio.gather(self._node.engine.stop(self._task), asyncio.sleep(LISTED_S if is_notable else 0))
 
     def _report_wait(self, reason: str, timed_out: bool) -> None:
         logger.warning("a task is not ready task=%s reason=%s", self._task.id, reason)

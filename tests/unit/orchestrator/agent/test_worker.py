@@ -260,6 +260,21 @@ def test_a_connection_that_is_never_idle_delays_the_signal_only_for_a_moment() -
     virtual_time.run(scenario())
 
 
+def test_a_removed_task_reports_its_open_connections_while_it_is_still_listed() -> None:
+    async def scenario() -> None:
+        async with node() as n1:
+            await n1.worker.assign([task()])
+            await n1.until_state(S.RUNNING)
+            n1.connections.never_idle.add(n1.status["t1"].process_id)
+            await n1.worker.assign([replace(released(task()), desired_state=S.REMOVE)])
+            await asyncio.sleep(1.9)
+            assert n1.status["t1"].state is S.RUNNING
+            assert n1.status["t1"].message == "started; stopped waiting for 1 busy connection"
+            await n1.until_state(S.SHUTDOWN)
+
+    virtual_time.run(scenario())
+
+
 def test_exited_container_is_complete_or_failed() -> None:
     async def scenario() -> None:
         for code, state in ((0, S.COMPLETE), (3, S.FAILED)):
