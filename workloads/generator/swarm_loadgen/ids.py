@@ -26,8 +26,14 @@ _MIN_TOKEN_DIGITS = 4
 _NUMBER = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
 _SEPARATOR = re.compile(r"[^\w@]|_")
 _LETTER = r"[^\W\d_A-Z]"
-_CAPITALIZED = rf"(?:[A-Z]{_LETTER}{{2,14}}|A[st]|By|I[dfns]|No|O[fnr]|To|Up)(?!{_LETTER})"
 _ORDINARY_PART = re.compile(
+    rf"""(?: [A-Z]?{_LETTER}{{1,20}} (?:[A-Z]{_LETTER}{{1,20}}){{0,5}} (?:ID|URL|V)? | [A-Z]{{1,14}} ) \d{{0,2}}
+       | \d* | \d\dT\d\d | \d+Z  # a number, or a part of a timestamp
+    """,
+    re.VERBOSE,
+)
+_CAPITALIZED = rf"(?:[A-Z]{_LETTER}{{2,14}}|A[st]|By|I[dfns]|No|O[fnr]|To|Up)(?!{_LETTER})"
+_QUOTABLE_PART = re.compile(
     rf"""(?:{_LETTER}{{2,24}})? (?:{_CAPITALIZED})* (?: [A-Z]{{1,5}} | [A-Z][a-z] )? \d{{0,3}} (?:{_CAPITALIZED})*
        | [A-Z]{{1,13}} \d{{0,2}} | [a-z\d]{{1,5}} | [A-Za-z]{{3}}
        | \d* | \d\dT\d\d | \d+Z  # a number, or a part of a timestamp
@@ -43,14 +49,19 @@ _PLAIN_WORD = re.compile(r"-?[a-z]{1,14}(?:(?:_|[A-Z])[a-z]{1,14}){0,3}|\d{1,5}"
 
 
 def is_ordinary(text: str) -> bool:
-    """Whether a text has only words, identifiers such as `addressLine2`, numbers and punctuation."""
-    return all(map(_is_ordinary_part, _SEPARATOR.split(text)))
+    """Whether a user's value has only words, identifiers such as `addressLine2`, numbers and punctuation."""
+    return all(map(_ORDINARY_PART.fullmatch, _SEPARATOR.split(text)))
+
+
+def is_quotable(text: str) -> bool:
+    """Whether a server's text has only pronounceable words, short codes such as `utf8`, numbers and punctuation."""
+    return all(map(_is_quotable_part, _SEPARATOR.split(text)))
 
 
 @functools.lru_cache(maxsize=4096)
-def _is_ordinary_part(part: str) -> bool:
+def _is_quotable_part(part: str) -> bool:
     oddities = sum(len(_ODDITY.findall(word)) for word in NAME_WORD.findall(part))
-    is_word = oddities <= _MAX_ODDITIES and bool(_ORDINARY_PART.fullmatch(part))
+    is_word = oddities <= _MAX_ODDITIES and bool(_QUOTABLE_PART.fullmatch(part))
     return is_word or part.endswith(("Error", "Exception"))
 
 
@@ -61,7 +72,7 @@ def is_plain_word(text: str) -> bool:
 
 def is_token(segment: str) -> bool:
     """Whether a part of a path cannot be guessed, so that it may authorise something."""
-    return bool(_TOKEN.search(segment)) or not all(map(is_ordinary, _LONG_WORD.findall(segment)))
+    return bool(_TOKEN.search(segment)) or not all(map(is_quotable, _LONG_WORD.findall(segment)))
 
 
 def is_id(segment: str) -> bool:
@@ -80,8 +91,8 @@ def without_ids(text: str) -> str:
 
 
 def only_words(text: str) -> str:
-    """Replace all that is not ordinary with `*`, in a text that may quote a response."""
-    return _RUN.sub(lambda run: run[0] if is_ordinary(run[0]) else "*", text)
+    """Replace all that is not quotable with `*`, in a text that may quote a response."""
+    return _RUN.sub(lambda run: run[0] if is_quotable(run[0]) else "*", text)
 
 
 def without_tokens(text: str) -> str:
@@ -91,4 +102,4 @@ def without_tokens(text: str) -> str:
 
 def _is_token_in_text(word: str) -> bool:
     has_digits = sum(map(str.isdigit, word)) >= _MIN_TOKEN_DIGITS and not _MIGRATION.fullmatch(word)
-    return word.startswith("eyJ") or has_digits or not is_ordinary(_LOWERCASE_WORD.sub("", word))
+    return word.startswith("eyJ") or has_digits or not is_quotable(_LOWERCASE_WORD.sub("", word))

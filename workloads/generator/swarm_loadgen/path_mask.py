@@ -6,7 +6,7 @@ import functools
 import re
 from collections.abc import Iterable, Iterator
 
-from swarm_loadgen.ids import is_ordinary, is_token
+from swarm_loadgen.ids import is_ordinary, is_quotable, is_token
 from swarm_loadgen.masking import Mask
 
 _ORIGIN = re.compile(r"(?:\w+://[^/]*)?")
@@ -47,7 +47,8 @@ def tokens_in_path(url: str) -> Iterator[str]:
 
 
 def _is_secret(part: str) -> bool:
-    return is_token(part) and not is_ordinary(part) and not part.endswith(_ASSET_SUFFIXES)
+    is_name = is_ordinary(part) and is_quotable(part)
+    return is_token(part) and not is_name and not part.endswith(_ASSET_SUFFIXES)
 
 
 def _secret_parts(value: str) -> list[str]:

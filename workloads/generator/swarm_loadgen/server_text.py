@@ -8,7 +8,7 @@ import os
 import re
 from collections.abc import Iterable
 
-from swarm_loadgen.ids import is_id, is_ordinary, only_words
+from swarm_loadgen.ids import is_id, is_quotable, only_words
 from swarm_loadgen.masking import Mask, redact_text
 from swarm_loadgen.path_mask import PathMask
 from swarm_loadgen.placeholders import location_without_secrets
@@ -51,7 +51,7 @@ def safe_detail(text: str, mask: Mask) -> str:
 
 def safe_name(name: str, mask: Mask) -> str:
     """Return the name of a JSON member, an element or a cookie. One that is not made of words may be a stored value."""
-    is_safe = len(name) <= _MAX_NAME_LENGTH and name.isprintable() and is_ordinary(name.removeprefix("@"))
+    is_safe = len(name) <= _MAX_NAME_LENGTH and name.isprintable() and is_quotable(name.removeprefix("@"))
     return name if is_safe and mask(name) == name else f"<{len(name)} characters>"
 
 

@@ -118,6 +118,10 @@ def test_a_long_name_stays_a_route_of_its_own():
     assert PathMask()(path) == path
 
 
+def test_a_path_hides_a_code_of_short_groups():
+    assert PathMask()("/redeem/a1b2c-3d4e5-f6a7b") == "/redeem/*"
+
+
 def test_a_log_keeps_its_long_names_and_loses_a_token_without_digits():
     line = 'JdbcSQLSyntaxErrorException: relation "shop_organizationmembership" of InvalidDataAccessResource: '
 
