@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from urllib.parse import parse_qsl, unquote, urlencode, urljoin, urlsplit
 
-from swarm_loadgen.ids import is_id, is_token, path_without_ids
+from swarm_loadgen.ids import is_id, is_ordinary, is_quotable, is_token, path_without_ids
 from swarm_loadgen.markers import MARKER
 
 _ASSET = re.compile(
@@ -22,7 +22,34 @@ _NAME = re.compile(
 )
 """The names of selectors in a query. Only the name tells a selector from a search word or a password."""
 _VALUE = re.compile(r"[\w./:-]{1,60}", re.ASCII)
+_PART = re.compile(r"(?<=[/_-])[A-Za-z\d]{5,15}(?![^/.? ])")
+_MIN_SIBLINGS = 4
 MAX_URL_LENGTH = 1000
+
+
+class Codes:
+    """Finds ids such as that of `/talks/9B8UKB/`. A format then holds site-wide, as other lists may have one record."""
+
+    def __init__(self) -> None:
+        self.formats: set[str] = set()
+        self._siblings: dict[tuple[str, str], dict[str, bool]] = {}
+
+    def learn(self, url: str) -> None:
+        for part in _PART.finditer(target_of(url).partition("?")[0]):
+            if own := _format_of(part[0]):
+                siblings = self._siblings.setdefault((part.string[: part.start()], own), {})
+                siblings[part[0]] = is_ordinary(part[0])  # as are SALES and STOCK, which need not be codes
+                if len(siblings) >= _MIN_SIBLINGS and not all(siblings.values()):
+                    self.formats |= {own, own.upper()}  # mixed case may be all capitals by chance
+
+    def collapse(self, route: str, placeholder: str = "{id}") -> str:
+        return _PART.sub(lambda part: placeholder if _format_of(part[0]) in self.formats else part[0], route)
+
+
+def _format_of(part: str) -> str:
+    """Return the case and the length. A word has none, because a menu links its pages as a list does its records."""
+    is_word = is_ordinary(part) and is_quotable(part) and not part.isupper()
+    return "" if is_word else f"{'A' if part.isupper() else 'a'}{len(part)}"
 
 
 def absolute(base_url: str, address: str) -> str:

@@ -32,7 +32,7 @@ SignIn = Callable[[], tuple[Any, Sequence[Any]]]
 class Guest:
     client: CrawlClient  # set by a `sign_in` that succeeds
 
-    def __init__(self, sign_in: SignIn, record: Recording, order: Order) -> None:
+    def __init__(self, sign_in: SignIn, record: Recording, order: Order, codes: addresses.Codes) -> None:
         self.has_session = False
         self.is_rate_limited = False
         """Whether the application still limits all its requests, after the longest wait."""
@@ -41,6 +41,7 @@ class Guest:
         self._sign_in = sign_in
         self._record = record
         self._order = order
+        self._codes = codes
         self._sign_ins = 0
         self._waited = 0
         self._values = openapi.KnownValues()
@@ -75,12 +76,13 @@ class Guest:
         if not offer.is_form:
             return reply
         forms = self._no_offers().learn(reply.url, reply.media_type, reply.body, date.today())
-        form = next((form for form in forms if form.key == offer.route and self.client.allows(form.target)), None)
+        alike = (form for form in forms if self._codes.collapse(form.key) == self._codes.collapse(offer.route))
+        form = next((form for form in alike if self.client.allows(form.target)), None)
         if form is None:
             return None
         body, media_type = form.encoded(typed_marker(self._random.choice), date.today())
         headers = {"Referer": form.page, "Origin": self.client.origin, "Content-Type": media_type}
-        return self.client.send("POST", form.target, form.key, self._order.limit_factor, headers=headers, data=body)
+        return self.client.send("POST", form.target, offer.route, self._order.limit_factor, headers=headers, data=body)
 
     def recover(self, records: Sequence[ClientRecord]) -> bool:
         """If a refusal applies to its tasks too, wait or sign in again. Return whether to resend the requests."""
@@ -99,7 +101,7 @@ class Guest:
         return not self.is_rate_limited
 
     def _no_offers(self) -> Offers:
-        return Offers(self.client.origin, self._values, gevent.idle)
+        return Offers(self.client.origin, self._values, self._codes, gevent.idle)
 
     def _read_start(self) -> ClientRecord:
         return self.read(self.starts[0].url, self.starts[0].route).record

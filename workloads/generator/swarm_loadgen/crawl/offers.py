@@ -11,6 +11,7 @@ from datetime import date
 from typing import Any, NamedTuple
 
 from swarm_loadgen.crawl import addresses, openapi
+from swarm_loadgen.crawl.addresses import Codes
 from swarm_loadgen.crawl.danger import is_dangerous_link, link_ends_session
 from swarm_loadgen.crawl.elements import PageLink
 from swarm_loadgen.crawl.pages import Form, read_page
@@ -32,6 +33,7 @@ class Link(NamedTuple):
     route: str
     """With the names in its query."""
     is_dangerous: bool = False
+    source: str = ""
 
     @classmethod
     def of(cls, url: str, route: str = "") -> Link:
@@ -52,7 +54,7 @@ class Link(NamedTuple):
 
 
 class Offers:
-    def __init__(self, origin: str, known: openapi.KnownValues, pause: Callable[[], object]) -> None:
+    def __init__(self, origin: str, known: openapi.KnownValues, codes: Codes, pause: Callable[[], object]) -> None:
         """`pause` lets the crawl's time limit end the parsing of a huge page."""
         self._pause = pause
         self.links: dict[str, Link] = {}
@@ -63,6 +65,7 @@ class Offers:
         """The first of each key that can be posted."""
         self.document: Any = None
         self._origin = origin
+        self._codes = codes
         self.known = known
         self._document_url = origin
         self._waiting: list[tuple[_Rank, int, Link]] = []
@@ -82,27 +85,29 @@ class Offers:
         if "html" not in media_type and "xml" not in media_type:
             return []
         links, found = read_page(body.decode(errors="replace"), url, self._pause)
-        self.add(itertools.islice(links, _MAX_LINKS_OF_PAGE))
+        self.add(itertools.islice(links, _MAX_LINKS_OF_PAGE), url)
         forms = [form for form in found if not form.ends_session]
         searches = (form for form in forms if form.control.method == "GET")
-        self.add(PageLink(addresses.with_query(each.target, each.filled("a", today))) for each in searches)
+        self.add((PageLink(addresses.with_query(each.target, each.filled("a", today))) for each in searches), url)
         posted = [form for form in forms if form.control.method == "POST"]
         for form in posted:
-            self.forms.setdefault(form.key, form)
+            self._codes.learn(form.target)
+            self.forms.setdefault(self._codes.collapse(form.key), form)
         return posted
 
-    def add(self, links: Iterable[PageLink], route: str = "") -> None:
+    def add(self, links: Iterable[PageLink], source: str = "", route: str = "") -> None:
         for link in links:
             if len(self.links) >= _MAX_LINKS:
                 return
             url = addresses.page_address(link.url.partition("#")[0], self._origin)
             if not url or url in self.links:
                 continue
-            found = Link.of(url, route)
+            self._codes.learn(url)
+            found = Link.of(url, route or self._codes.collapse(addresses.route_of(url)))
             is_new = found.route not in self.urls
             alike = self._offered_routes[found.folder] if is_new else len(self.urls[found.route])
             if (alike < _MAX_ALIKE or url in self._declared) and not link_ends_session(link):
-                self.links[url] = found = found._replace(is_dangerous=is_dangerous_link(link))
+                self.links[url] = found = found._replace(is_dangerous=is_dangerous_link(link), source=source)
                 self.urls[found.route].append(url)
                 self._offered_routes[found.folder] += is_new
                 heapq.heappush(self._waiting, (self._rank(found), len(self.links), found))
@@ -110,7 +115,7 @@ class Offers:
     def add_operations(self, *, guesses: bool) -> None:
         for url, route in openapi.reads(self.document or {}, self._document_url, self.known, guesses=guesses):
             self._declared.add(url)
-            self.add([PageLink(url)], route)
+            self.add([PageLink(url)], self._document_url, route)
 
     def note_request(self, link: Link) -> None:
         self._requested.add(link.url)
@@ -123,6 +128,7 @@ class Offers:
         """Return a link of the least tried path, section and folder, except for the routes `left_out`."""
         while self._waiting and (dangerous or not self._waiting[0][2].is_dangerous):
             earlier, order, link = heapq.heappop(self._waiting)
+            link = link._replace(route=self._codes.collapse(link.route))  # its siblings may have come later
             _, tries, _, of_folder = rank = self._rank(link)
             has_room = tries or link.url in self._declared or of_folder < _ROUTES_PER_FOLDER
             is_exhausted = tries >= _TRIES_PER_PATH or self._tries[link.route] >= _TRIES_PER_ROUTE or not has_room
@@ -146,4 +152,4 @@ class Offers:
             self.document = content
             self._document_url = self._origin + addresses.target_of(url)
         else:
-            self.add(map(PageLink, self.known.learn(url, content)))
+            self.add(map(PageLink, self.known.learn(url, content)), url)

@@ -40,6 +40,10 @@ class Offer(NamedTuple):
     """Whether it has worked in the control. If it fails now, it is repeated."""
     repetitions: int = 0
     """How often it is repeated anyway."""
+    source: str = ""
+    """The unmasked URL of the response that has linked it."""
+    codes: str = ""
+    """The formats of the codes that its crawl has found, with spaces. A twin may have too few records to find them."""
 
 
 @dataclasses.dataclass(frozen=True)

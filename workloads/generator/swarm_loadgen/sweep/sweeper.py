@@ -190,8 +190,7 @@ class Sweeper:
     def _crawl(self, order: Order, target: Target | None) -> Result:
         warnings.simplefilter("ignore", InsecureRequestWarning)
         self._starts = []
-        crawl = self._crawler.control if order.is_control else self._crawler.crawl
-        running = spawn_in(SweepContext(lambda **_: None, target), functools.partial(crawl, order))
+        running = spawn_in(SweepContext(lambda **_: None, target), functools.partial(self._crawler.crawl, order))
         _await([running], 1, order)
         generated, note = running.get()
         return Result(

@@ -27,7 +27,6 @@ from pytest_swarm.checks.release.steps.experiments.problems import StartsExplain
 from pytest_swarm.checks.release.steps.step import LaterStep
 from pytest_swarm.checks.release.steps.witness.records import old_records
 from pytest_swarm.runtime.one_line import one_line
-from swarm_loadgen.sweep.messages import Order
 from swarm_loadgen.user_file.accepted import route_of
 
 
@@ -65,8 +64,7 @@ class ExperimentsStep(LaterStep):
                     self._swept.investigation = self._investigate(questions)
                     self._compare_records(questions)
                 if requests:
-                    order = Order(plan=self._files.leads, is_control=True)
-                    self._add(repeat_requests(self._swept.twins, requests, order))
+                    self._add(repeat_requests(self._swept.twins, requests, self._files.leads))
         except sweep_errors() as error:
             found = self._swept.investigation
             which = "no further experiment" if found.experiments else "no experiment"

@@ -8,7 +8,7 @@ import threading
 from types import SimpleNamespace as Fake
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.release.probes.crawl.twins import Twin
+from pytest_swarm.checks.release.probes.crawl.twins import Twin, Twins
 from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
 from pytest_swarm.stack.client.versions import CopyFailed
 from swarm_loadgen.record import ClientRecord, Shape
@@ -39,8 +39,7 @@ class ScriptedTwins:
         self.site.patch.setenv("LOCUST_SKIP_MONKEY_PATCH", "1")  # or the import lets gevent patch this whole process
         import locust  # noqa: F401 - it needs the main thread
 
-    def remember(self, order, result):
-        pass
+    remember = Twins.remember
 
     @contextlib.contextmanager
     def running(self, state, instrument=None, *, is_first_deploy=False):
@@ -88,7 +87,7 @@ class ScriptedTwins:
         self.site.advance(1)
         self.site.patch.setattr(client.CrawlClient, "send", send)
         self.site.patch.setattr(guest.gevent, "sleep", self.site.advance)
-        generated, note = (crawler.control if order.is_control else crawler.crawl)(Order.from_json(order.to_json()))
+        generated, note = crawler.crawl(Order.from_json(order.to_json()))
         result = Result(1, (), reached_limit=note, generated=generated, starts=crawler.starts, offered=crawler.offered)
         return Result.from_json(result.to_json())
 

@@ -6,6 +6,7 @@ from datetime import date
 
 import pytest
 
+from swarm_loadgen.crawl.addresses import Codes
 from swarm_loadgen.crawl.offers import Offers
 from swarm_loadgen.crawl.openapi import KnownValues
 
@@ -14,7 +15,7 @@ TODAY = date(2030, 1, 2)
 
 
 def offered(page):
-    offers = Offers(SITE, KnownValues(), lambda: None)
+    offers = Offers(SITE, KnownValues(), Codes(), lambda: None)
     forms = offers.learn(f"{SITE}/notes/", "text/html", page.encode(), TODAY)
     return [url.removeprefix(SITE) for url in offers.links], forms, offers
 
