@@ -5,18 +5,24 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
+import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from pytest_swarm.runtime.host.relay import mirror as mirror_module
 from pytest_swarm.runtime.host.relay.mirror import Mirror
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 
-@pytest.fixture
-def mirror(tmp_path: Path) -> Iterator[Mirror]:
-    """The end that receives the folder `there` as `here`."""
+@pytest.fixture(params=sorted({sys.platform, "darwin"}))
+def mirror(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mirror]:
+    """The end that receives the folder `there` as `here`. On Linux, only events wake it."""
+    monkeypatch.setattr(mirror_module, "sys", SimpleNamespace(platform=request.param))
+    monkeypatch.setattr(mirror_module, "_SILENT_MILLISECONDS", 3_600_000)
     for name in ("here", "there", "unused"):
         (tmp_path / name).mkdir()
     ours, theirs = socket.socketpair()
@@ -52,6 +58,28 @@ def test_a_removed_file_is_removed_at_the_other_end(mirror: Mirror, tmp_path: Pa
     (tmp_path / "there/config.json").unlink()
 
     until(lambda: not (tmp_path / "here/config.json").exists())
+
+
+def test_a_file_that_is_moved_into_the_folder_arrives(mirror: Mirror, tmp_path: Path) -> None:
+    (tmp_path / "targets").write_text("n1")
+    mirror.fetch_all(10)
+
+    (tmp_path / "targets").rename(tmp_path / "there/targets")
+
+    until((tmp_path / "here/targets").exists)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
+@pytest.mark.parametrize("mirror", ["linux"], indirect=True)
+def test_an_unchanged_folder_is_not_read(mirror: Mirror, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "there/end.json").touch()
+    until((tmp_path / "here/end.json").exists)
+    read: list[Path] = []
+    monkeypatch.setattr(mirror_module, "_live_files", lambda folder: read.append(folder) or [])
+
+    time.sleep(0.08)
+
+    assert len(read) <= 3
 
 
 def test_reports_and_subfolders_arrive_on_request(mirror: Mirror, tmp_path: Path) -> None:
