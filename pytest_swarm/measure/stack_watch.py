@@ -47,9 +47,9 @@ class StackWatch:
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
-        """Follow the service's tasks at the fast rate, and those of its stack at a slow one."""
+        """Listen to the service's observer, and poll the tasks of its stack at a slow rate."""
         with contextlib.ExitStack() as running:
-            running.enter_context(self._service.observer.follow(self._on_tasks))
+            running.enter_context(self._service.observer.listen(self._on_tasks))
             if self._tasks is not None:
                 self._tasks.start()
                 running.callback(self._tasks.stop)

@@ -50,7 +50,7 @@ class ConnectionFollower:
         """Start recording on every node. Nodes on which that fails are skipped."""
         self._node_names = {node_id: name for name, node_id in self._cluster.node_ids().items()}
         self._on_tasks(self._service.tasks())
-        self._subscription.enter_context(self._service.observer.follow(self._on_tasks))
+        self._subscription.enter_context(self._service.observer.listen(self._on_tasks))
         if has_local_network(self._cluster) and not self._is_host_mode:
             with ThreadPoolExecutor(len(self._cluster.nodes)) as pool:
                 self._recorders = list(pool.map(self._start_recorder, self._cluster.nodes))

@@ -6,6 +6,7 @@ import dataclasses
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -38,3 +39,10 @@ def test_a_quoted_exception_is_saved_although_its_log_is_cut(tmp_path: Path, mon
     note, first, *_ = (tmp_path / "logs/web.log").read_text().splitlines()
     assert note.endswith("and 51 earlier lines around its errors]")
     assert first == "1970-01-01T00:00:12.040000000Z web.1.t1 (shop:1) | KeyError: 'total'"
+
+
+def test_the_watch_does_not_keep_the_polls_fast_after_the_users() -> None:
+    service = MagicMock()
+
+    with stack_watch.StackWatch(MagicMock(), service, {"Name": "web"}, cpu_samples=[]).watching():
+        assert [name for name, *_ in service.observer.method_calls] == ["listen"]

@@ -36,7 +36,7 @@ def test_a_port_on_a_node_leads_to_its_task_unless_nodes_share_the_address(
         name="web",
         tasks=lambda: [task(1), task(2)],
         deployment=SimpleNamespace(publish_mode="host"),
-        observer=SimpleNamespace(follow=contextlib.nullcontext),
+        observer=SimpleNamespace(listen=contextlib.nullcontext),
     )
     monkeypatch.setattr("pytest_swarm.runtime.clock.now", lambda: 5.0)
     follower = ConnectionFollower(cluster, service, 8080)
