@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
+import json
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,10 +16,10 @@ from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.lifecycle.link import Link, socket_mount, volume_mount
-from pytest_swarm.cluster.node_commands import NodeCommands
+from pytest_swarm.cluster.node_program import KeptPrograms, NodeProgram
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.host.containers import define_container, without_reaper
-from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
+from pytest_swarm.runtime.host.engine_client import API_MOUNT, TRANSFER_TIMEOUT_SECONDS, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.host.subnets import ipv4_pool
 from pytest_swarm.runtime.one_line import failure_line
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
 
 STORAGE = "/var/lib/docker"
 FIRST_STORAGE = "/var/lib/swarm-first-node"
+_COMMAND_SERVER = ("pytest_swarm.cluster.command_server",)
+_MAX_IDLE_PROGRAMS = 4
 _LOG_LINES = 30
 
 
@@ -77,7 +81,7 @@ class Node:
         self._socket = socket
         self._link = link
         self._client: docker.DockerClient | None = None
-        self._commands = NodeCommands(self)
+        self._commands = KeptPrograms[NodeProgram](_MAX_IDLE_PROGRAMS)
 
     @property
     def container_name(self) -> str:
@@ -141,7 +145,11 @@ class Node:
 
     def try_command(self, command: list[str]) -> tuple[int, str]:
         """Run a command in the node and return its exit status and its output."""
-        return self._commands.run(command)
+        start = functools.partial(NodeProgram, self, None, _COMMAND_SERVER)
+        with self._commands.lend(self.container.client.api, self.container.id, start) as program:
+            program.send({"command": command})
+            status, output = json.loads(program.receive(TRANSFER_TIMEOUT_SECONDS))
+        return status, output
 
     def run_command(self, command: list[str]) -> str:
         """Run a command in the node and return its output. Raises RuntimeError if it fails."""

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 from docker.errors import APIError
 
-from pytest_swarm.cluster import node_commands
+from pytest_swarm.cluster import node_program
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.host.frames import HEADER, STDOUT
 
@@ -113,7 +113,7 @@ def test_a_program_that_may_be_gone_is_replaced(node, engine, monkeypatch, chang
         process.kill()
         carrier.join(5)
     else:
-        monkeypatch.setattr(node_commands, "_MAX_IDLE_SECONDS", 0)
+        monkeypatch.setattr(node_program, "_MAX_IDLE_SECONDS", 0)
 
     assert node.run_command(["echo", "again"]) == "again\n"
     assert len(engine.programs) == 2
