@@ -34,15 +34,17 @@ class SchemaCheck(Check):
 
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
-        if namespace := stack_of(observers.measured.before["Spec"]):
-            # Imported late, because a test without a stack needs none of the database code.
-            from pytest_swarm.checks.schema.watch import DatabaseWatch
-            from pytest_swarm.stack.database.schemas import StackSchemas
+        with contextlib.ExitStack() as reading:
+            if namespace := stack_of(observers.measured.before["Spec"]):
+                # Imported late, because a test without a stack needs none of the database code.
+                from pytest_swarm.checks.schema.watch import DatabaseWatch
+                from pytest_swarm.stack.database.schemas import StackSchemas
 
-            self.schemas = StackSchemas(load.swarm, namespace)
-            self.schemas.read_before()
-            self.watch = DatabaseWatch(self.schemas)
-        yield
+                self.schemas = StackSchemas(load.swarm, namespace)
+                reading.enter_context(self.schemas.shells.kept())
+                self.schemas.read_before()
+                self.watch = DatabaseWatch(self.schemas)
+            yield
 
     def during_state(self, state: State) -> contextlib.AbstractContextManager[None]:
         if self.watch is None:

@@ -23,7 +23,7 @@ from pytest_swarm.checks.schema.fingerprints import SampledTable
 from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import catalog, mongo_client, sqlite_copy, sqlite_files
-from pytest_swarm.stack.database.container_access import Container, Output, Unreadable, read_errors
+from pytest_swarm.stack.database.container_access import Container, Launch, Output, Unreadable, read_errors
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.schemas import Schemas
 from pytest_swarm.stack.database.servers import DatabaseServer
@@ -147,10 +147,14 @@ class ServerProbe:
         """Run the client, and hash the values on its node. A plain engine has none, so this process does it."""
         container = self._server.container
         if container.node is None:
-            output = container.run(command, environment)
+            output = self._server.run(command, environment)
             return output._replace(text=fingerprints.without_values(output.text, _SALT))
-        plan = {"command": container.exec_command(command, environment), "environment": environment, "salt": _SALT}
-        return container.run_on_node([fingerprints.__name__, hashed_client.__name__], plan)
+
+        def on_node(program: Sequence[str], variables: Mapping[str, str]) -> Launch:
+            plan = {"command": container.exec_command(program, variables), "environment": variables, "salt": _SALT}
+            return container.on_node([fingerprints.__name__, hashed_client.__name__], plan)
+
+        return self._server.shells.run(on_node, command, environment)
 
     def queries(self) -> list[locks.ServerSession]:
         running = locks.running_queries(self._sessions())

@@ -9,6 +9,7 @@ import functools
 import json
 import math
 import select
+import shlex
 import tarfile
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
@@ -16,7 +17,7 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import msgspec
 
-from pytest_swarm.cluster.node_program import invocation
+from pytest_swarm.cluster.node_program import KeptPrograms, Program, invocation
 from pytest_swarm.runtime.errors import LimitReached, SwarmError
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.frames import STDOUT, read_frames
@@ -32,7 +33,12 @@ _RUN_SECONDS = 60.0  # no less than a whole reading may take, so that its limit 
 _NOT_FOUND = 404
 _CONFLICT = 409
 _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
+_MAX_IDLE_SHELLS = 12
+_END = "\nend of the command\n"
 _Value = TypeVar("_Value")
+Launch = tuple["Container", Sequence[str], Mapping[str, str]]
+_Launcher = Callable[[Sequence[str], Mapping[str, str]], Launch]
+"""Given a program and its variables, returns where to run which command to start it, and with which variables."""
 
 
 class Unreadable(SwarmError):
@@ -108,10 +114,14 @@ class Container:
             return self._output(run, _frames(response.raw.read, seconds * self.limit_factor))
 
     def run_on_node(self, modules: Sequence[str], plan: Mapping[str, object]) -> Output:
-        """Run modules of this package with its node's Python. The `main` of the last reads the variable `PLAN`."""
+        node, command, variables = self.on_node(modules, plan)
+        return node.run(command, variables)
+
+    def on_node(self, modules: Sequence[str], plan: Mapping[str, object]) -> Launch:
+        """Return how its node's Python runs modules of this package. The `main` of the last reads `PLAN`."""
         assert self.node is not None
         arguments, variables = invocation(modules)
-        return self.node.run(["python3", *arguments], variables | {"PLAN": json.dumps(plan)})
+        return self.node, ["python3", *arguments], variables | {"PLAN": json.dumps(plan)}
 
     def exec_command(self, command: Sequence[str], variables: Iterable[str]) -> list[str]:
         """Return how its node runs a program in it, and passes on these of its own variables."""
@@ -206,14 +216,8 @@ class Container:
             yield response
 
     def _output(self, run: str, frames: Iterator[tuple[int, bytes]]) -> Output:
-        text = bytearray()
-        errors = bytearray()
-        for stream, data in frames:
-            (text if stream == STDOUT else errors).extend(data)
-            if len(text) + len(errors) > _MAX_OUTPUT_BYTES:
-                break
-        status = self.api.exec_inspect(run)["ExitCode"]
-        return Output(status, text.decode(errors="replace"), errors.decode(errors="replace"))
+        text, errors = _streams(frames)
+        return Output(self.api.exec_inspect(run)["ExitCode"], text, errors)
 
     def _url(self, path: str) -> str:
         return f"{self.api.base_url}/v{self.api.api_version}/{path}"
@@ -221,6 +225,61 @@ class Container:
     @property
     def _archive_url(self) -> str:
         return self._url(f"containers/{self.id}/archive")
+
+
+class Shells:
+    """Starts database clients from shells that stay in their containers, which is quicker than an exec for each.
+
+    No client stays: an idle connection would block DROP DATABASE and a smart shutdown, and publish its statistics late.
+    """
+
+    def __init__(self) -> None:
+        self._programs = KeptPrograms[Program](_MAX_IDLE_SHELLS)
+        self._blocks: list[None] = []  # unlike a counter, a list needs no lock
+
+    @contextlib.contextmanager
+    def kept(self) -> Iterator[None]:
+        """Use shells during the block. The last block that ends closes them."""
+        self._blocks.append(None)
+        try:
+            yield
+        finally:
+            self._blocks.pop()
+            if not self._blocks:
+                self._programs.close()
+
+    def run(self, launcher: _Launcher, command: Sequence[str], environment: Mapping[str, str]) -> Output:
+        """As `Container.run`. A command that its shell does not complete runs again, without one."""
+        if self._blocks:
+            # The image may have no shell. If the container has stopped, the engine says so below.
+            with self.kept(), contextlib.suppress(EOFError, ConnectionError):
+                variables = (f"{name}={shlex.quote(value)}" for name, value in environment.items())
+                return self._run_line(launcher(["sh"], {}), " ".join([*variables, shlex.join(command)]))
+        container, command, environment = launcher(command, environment)
+        return container.run(command, environment)
+
+    def _run_line(self, launch: Launch, line: str) -> Output:
+        container, command, variables = launch
+        start = functools.partial(Program, container.api, container.id, command, variables)
+        seconds = _RUN_SECONDS * container.limit_factor
+        with self._programs.lend(container.api, container.id, start, kind=(command, variables)) as shell:
+            shell.write(f"{line} </dev/null; printf ' %s{_END}' $? >&2; printf '{_END}'")
+            text, errors = _streams(_frames(functools.partial(shell.read, seconds), seconds), _END.encode())
+            if not (text.endswith(_END) and errors.endswith(_END)):
+                raise EOFError
+        errors, _, status = errors.removesuffix(_END).rpartition(" ")
+        return Output(int(status), text.removesuffix(_END), errors)
+
+
+def _streams(frames: Iterable[tuple[int, bytes]], end: bytes = b"") -> tuple[str, str]:
+    """Return a program's output and its errors, until they are too long, or both have this `end`."""
+    text = bytearray()
+    errors = bytearray()
+    for stream, data in frames:
+        (text if stream == STDOUT else errors).extend(data)
+        if len(text) + len(errors) > _MAX_OUTPUT_BYTES or (end and text.endswith(end) and errors.endswith(end)):
+            break
+    return text.decode(errors="replace"), errors.decode(errors="replace")
 
 
 def _frames(read: Callable[[int], bytes], seconds: float) -> Iterator[tuple[int, bytes]]:

@@ -20,7 +20,7 @@ from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.errors import LimitReached
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import sqlite_catalog, sqlite_files
-from pytest_swarm.stack.database.container_access import Container, Unreadable, is_gone, read_errors
+from pytest_swarm.stack.database.container_access import Container, Shells, Unreadable, is_gone, read_errors
 from pytest_swarm.stack.database.logins import MONGODB
 from pytest_swarm.stack.database.other_stores import store_among
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
@@ -52,6 +52,7 @@ class Schemas:
     def __init__(self, find_containers: Callable[[], Iterable[Container]], confidential: Collection[str]) -> None:
         self._find_containers = find_containers
         self.confidential = confidential
+        self.shells = Shells()
         self.before: dict[str, Snapshot] = {}
         """What `read_before` has found, by service."""
         self._servers: dict[str, DatabaseServer] = {}
@@ -63,7 +64,8 @@ class Schemas:
 
     def read_each(self, jobs: Mapping[str, Callable[[], _Value]]) -> tuple[dict[str, _Value], dict[str, str]]:
         """As `gather`, for reads by service without which the run cannot pass."""
-        return gather(jobs, _READ_SECONDS * self.limit_factor, self.reached_limits)
+        with self.shells.kept():
+            return gather(jobs, _READ_SECONDS * self.limit_factor, self.reached_limits)
 
     def read_before(self) -> None:
         """Find the databases, and read their schemas. A later call replaces the result."""
@@ -81,8 +83,9 @@ class Schemas:
             {name: functools.partial(_processes, containers[name]) for name in containers}
         )
         self.other_stores = {name: kind for name in sorted(processes) if (kind := store_among(processes[name] or ()))}
+        secrets = set(self.confidential)
         jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
-            name: functools.partial(log_in, containers[name], found, containers.values(), set(self.confidential))
+            name: functools.partial(log_in, containers[name], found, containers.values(), secrets, self.shells)
             for name in processes
             if (found := server_processes(processes[name] or ()))
         }

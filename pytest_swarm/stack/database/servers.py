@@ -12,7 +12,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import catalog, mongo_client
-from pytest_swarm.stack.database.container_access import Container, Output, TooLarge, Unreadable, read_errors
+from pytest_swarm.stack.database.container_access import Container, Output, Shells, TooLarge, Unreadable, read_errors
 from pytest_swarm.stack.database.logins import MONGODB, MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
 from pytest_swarm.stack.database.snapshot import Snapshot, Table
 
@@ -23,7 +23,7 @@ _MAX_DATABASES = 50
 _MAX_PORTS = 2
 _READ_ATTEMPTS = 3
 _Run = Callable[[Sequence[str], Mapping[str, str]], Output]
-"""Runs the client instead of `Container.run`."""
+"""Runs the client instead of `DatabaseServer.run`."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -35,6 +35,7 @@ class DatabaseServer:
     client: str
     login: DatabaseLogin
     port: int | None
+    shells: Shells = dataclasses.field(default_factory=Shells, compare=False)
 
     def read_schema(self, databases: Iterable[str] | None = None) -> Snapshot:
         """Read at least these databases, or all. Raises Unreadable."""
@@ -61,12 +62,15 @@ class DatabaseServer:
         login = dataclasses.replace(self.login, database=database or self.login.database)
         return catalog.client_command(self.dialect, self.client, login, self.port, *queries)
 
+    def run(self, command: Sequence[str], environment: Mapping[str, str]) -> Output:
+        return self.shells.run(lambda *program: (self.container, *program), command, environment)
+
     def query(self, query: str | Sequence[str], database: str = "", run: _Run | None = None) -> str:
         """Return the client's complete output. Several queries share no transaction. Raises Unreadable."""
         command, environment = self.command(database, *([query] if isinstance(query, str) else query))
         # The engine sometimes ends the stream before the output arrives.
         for _ in range(_READ_ATTEMPTS):
-            output = (run or self.container.run)(command, environment)
+            output = (run or self.run)(command, environment)
             if catalog.rows_of(output.text) is not None:
                 return output.text
             if output.status:
@@ -97,6 +101,7 @@ def log_in(
     processes: Sequence[tuple[str, str]],
     neighbours: Iterable[Container],
     confidential: Collection[str],
+    shells: Shells,
 ) -> tuple[DatabaseServer, Snapshot]:
     """Find an account that can read the schema of the server with these `processes`. Raises Unreadable."""
     dialect = _DIALECTS[processes[0][0]]
@@ -120,7 +125,7 @@ def log_in(
     errors = []
     for login in logins:
         for port in addresses():
-            server = DatabaseServer(container, dialect, client, login, port)
+            server = DatabaseServer(container, dialect, client, login, port, shells)
             try:
                 return server, server.read_schema()
             except TooLarge:

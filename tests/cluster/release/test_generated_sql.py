@@ -11,6 +11,7 @@ import pytest
 from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.checks.statements import capture, replay
 from pytest_swarm.checks.statements.recording import SqlRecording
+from pytest_swarm.stack.database.container_access import Shells
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from tests.cluster.release.database_images import MARIADB
@@ -87,5 +88,5 @@ def test_postgresql(postgres: DatabaseServer, first: int) -> None:
 @pytest.mark.parametrize("first", range(0, 100, _PER_TEST))
 def test_mariadb(start: Start, tmp_path: Path, first: int) -> None:
     container, _ = serve(start, tmp_path, MARIADB, MARIADB_ROOT_PASSWORD="admin")
-    server = log_in(container, server_processes(container.processes()), (), ())[0]
+    server = log_in(container, server_processes(container.processes()), (), (), Shells())[0]
     assert {is_breaking(server, seed) for seed in range(first, first + _PER_TEST)} == {True, False}

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, TableUse
+from pytest_swarm.checks.schema.probes import read_values
 from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.stack.database.container_access import Container
@@ -99,6 +100,24 @@ def test_only_the_use_after_the_migration_counts(start: Start, tmp_path: Path, d
     assert {"t_reads", "t_unused"} & set(audit.unread_tables) == {"t_unused"}
     assert "gone" in found["t_gone", "table-dropped"].reason
     assert "after the old version" in found["t_unused", "constraint-added"].reason
+
+
+@pytest.mark.parametrize("database", [POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
+def test_the_readings_keep_a_shell_but_no_connection(start: Start, tmp_path: Path, database: Database) -> None:
+    container, run_sql = serve(start, tmp_path, database, MARIADB_ROOT_PASSWORD="admin")
+    schemas = Schemas(lambda: [container], ())
+    with schemas.shells.kept():
+        schemas.read_before()
+        began = time.time()
+        readings, problems = read_values(schemas)
+        execs = container.api.events(began, time.time(), {"container": container.id, "event": "exec_start"})
+
+        assert list(execs) == []
+        assert (problems, readings["db"]["shop", "t_reads"].rows) == ({}, 1)
+        if database is POSTGRES:
+            run_sql("CREATE DATABASE other TEMPLATE postgres")
+        container.api.kill(container.id)
+        assert "is not running" in read_values(schemas)[1]["db"]
 
 
 def test_unflushed_statistics_of_an_idle_connection_do_not_count_as_unused(start: Start, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from pytest_swarm.checks.statements import capture, replay
 from pytest_swarm.checks.statements.log_formats import LoggedQuery
 from pytest_swarm.checks.statements.recording import SqlRecording
 from pytest_swarm.cluster.logs.task_logs import read_lines
+from pytest_swarm.stack.database.container_access import Shells
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from tests.cluster.release.database_images import MARIADB, POSTGRES
 from tests.cluster.release.test_plain_databases import Start, serve
@@ -28,7 +29,7 @@ TABLES = ["dropped", "narrowed", "nulled", "checked", "twice", "required", "cont
 @pytest.fixture(params=[POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
 def server(request: pytest.FixtureRequest, start: Start, tmp_path: Path) -> DatabaseServer:
     container, _ = serve(start, tmp_path, request.param, MARIADB_ROOT_PASSWORD="admin")
-    return log_in(container, server_processes(container.processes()), (), ())[0]
+    return log_in(container, server_processes(container.processes()), (), (), Shells())[0]
 
 
 @pytest.fixture

@@ -21,6 +21,7 @@ class LocalNode:
 class LocalContainer:
     service = "db"
     run_on_node = Container.run_on_node
+    on_node = Container.on_node
 
     def __init__(self, pid):
         self.node = LocalNode()

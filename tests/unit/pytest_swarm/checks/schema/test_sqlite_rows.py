@@ -55,7 +55,7 @@ def test_a_node_hashes_what_a_servers_client_prints():
 
     output = LocalContainer(os.getpid()).run_on_node([fingerprints.__name__, hashed_client.__name__], plan)
 
-    assert output == (3, f'[0, 0, ["{fingerprints.fingerprint(b"secret-name", "salt")}", null, ""]]\n', "failed\n")
+    assert output == (3, f'[0, 0, ["{fingerprints.fingerprint(b"secret-name", "salt")}", null, ""]]\n\n', "failed\n")
 
 
 def test_views_and_search_indexes_are_not_counted():
