@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 STORAGE = "/var/lib/docker"
 FIRST_STORAGE = "/var/lib/swarm-first-node"
 _COMMAND_SERVER = ("pytest_swarm.cluster.command_server",)
-_MAX_IDLE_PROGRAMS = 4
 _LOG_LINES = 30
 
 
@@ -81,7 +80,7 @@ class Node:
         self._socket = socket
         self._link = link
         self._client: docker.DockerClient | None = None
-        self._commands = KeptPrograms[NodeProgram](_MAX_IDLE_PROGRAMS)
+        self._commands = KeptPrograms[NodeProgram]()
 
     @property
     def container_name(self) -> str:

@@ -22,6 +22,7 @@ for name, source in json.loads(os.environ["MODULES"]):
     exec(source, vars(module))
 module.main()
 """
+_MAX_IDLE_PROGRAMS = 8
 _MAX_IDLE_SECONDS = 30.0
 """On the way to a remote engine, a firewall may drop an idle connection silently."""
 _Program = TypeVar("_Program", bound="Program")
@@ -103,8 +104,7 @@ class NodeProgram(Program):
 class KeptPrograms(Generic[_Program]):
     """Each concurrent user has a program of its own. The caller closes them."""
 
-    def __init__(self, max_idle: int) -> None:
-        self._max_idle = max_idle
+    def __init__(self) -> None:
         self._idle: dict[_Program, tuple[object, float]] = {}
         """What each one was started for, and since when it is idle."""
         self._lock = threading.Lock()
@@ -120,7 +120,7 @@ class KeptPrograms(Generic[_Program]):
             unless_kept.callback(program.close)
             yield program
             with self._lock:
-                if purpose and len(self._idle) < self._max_idle:
+                if purpose and len(self._idle) < _MAX_IDLE_PROGRAMS:
                     self._idle[program] = purpose, time.monotonic()
                     unless_kept.pop_all()
 

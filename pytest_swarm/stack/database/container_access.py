@@ -33,7 +33,6 @@ _RUN_SECONDS = 60.0  # no less than a whole reading may take, so that its limit 
 _NOT_FOUND = 404
 _CONFLICT = 409
 _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
-_MAX_IDLE_SHELLS = 12
 _END = "\nend of the command\n"
 _Value = TypeVar("_Value")
 Launch = tuple["Container", Sequence[str], Mapping[str, str]]
@@ -234,7 +233,7 @@ class Shells:
     """
 
     def __init__(self) -> None:
-        self._programs = KeptPrograms[Program](_MAX_IDLE_SHELLS)
+        self._programs = KeptPrograms[Program]()
         self._blocks: list[None] = []  # unlike a counter, a list needs no lock
 
     @contextlib.contextmanager
@@ -254,12 +253,11 @@ class Shells:
             # The image may have no shell. If the container has stopped, the engine says so below.
             with self.kept(), contextlib.suppress(EOFError, ConnectionError):
                 variables = (f"{name}={shlex.quote(value)}" for name, value in environment.items())
-                return self._run_line(launcher(["sh"], {}), " ".join([*variables, shlex.join(command)]))
+                return self._run(" ".join([*variables, shlex.join(command)]), *launcher(["sh"], {}))
         container, command, environment = launcher(command, environment)
         return container.run(command, environment)
 
-    def _run_line(self, launch: Launch, line: str) -> Output:
-        container, command, variables = launch
+    def _run(self, line: str, container: Container, command: Sequence[str], variables: Mapping[str, str]) -> Output:
         start = functools.partial(Program, container.api, container.id, command, variables)
         seconds = _RUN_SECONDS * container.limit_factor
         with self._programs.lend(container.api, container.id, start, kind=(command, variables)) as shell:
