@@ -51,8 +51,8 @@ class Poller:
         and the `queues` among them. Its `source` replaces the previous one: a container or a column may be new.
         """
         if "source" in request:
+            self._reset(keeps_client=request["source"] == self._plan)
             self._plan = request["source"]
-            self._close()
         if "follow" in request:
             self._followed = request["follow"]
             self._queues = request["queues"]
@@ -84,7 +84,7 @@ class Poller:
         except OSError as error:  # the database may be restarting
             self._error = str(error)
             self._pause = _RETRY_SECONDS
-            self._close()
+            self._reset(keeps_client=False)
             return
         now = time.time()
         shortest = _FILE_SECONDS if is_file else _SERVER_SECONDS
@@ -102,11 +102,13 @@ class Poller:
                     self._tables[name].note_pause(is_paused=self._is_paused)
         self._read_at = began
 
-    def _close(self) -> None:
-        if self._source is not None:
+    def _reset(self, *, keeps_client: bool) -> None:
+        if keeps_client and isinstance(self._source, ServerSource):
+            self._source.forget_tables()
+        elif self._source is not None:
             self._source.close()
             self._source = None
-        # The next source reads every table that still exists.
+        # The next reading has every table that still exists.
         for table in self._tables.values():
             table.lose_sight()
 

@@ -115,6 +115,9 @@ class ServerSource:
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
         )
+        self.forget_tables()
+
+    def forget_tables(self) -> None:
         self._tables: dict[str, _Table] | None = None
         self._whole: Collection[str] = ()
         self._idle: set[str] = set()

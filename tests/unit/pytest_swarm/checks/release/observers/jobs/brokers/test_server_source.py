@@ -1,10 +1,12 @@
 """How the probe reads a server's tables, given its catalog. The cluster tests run its SQL."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
 from pytest_swarm.checks.release.observers.jobs.brokers.probe import table_sources
+from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_poller import Poller
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_sources import ServerSource
 
 
@@ -56,3 +58,20 @@ def test_tables_with_one_name_are_told_apart_by_their_databases(read):
     catalog = [column("jobs"), column("jobs", schema="testing"), column("users")]
 
     assert list(read(catalog, ["a"])) == ["app.jobs", "testing.jobs", "users"]
+
+
+@pytest.mark.parametrize(("container", "clients"), [("same", 1), ("replaced", 2)])
+def test_a_period_finds_new_tables_and_keeps_the_client_of_the_same_container(monkeypatch, container, clients):
+    catalog = []
+    start = Mock()
+    monkeypatch.setattr(table_sources.subprocess, "Popen", start)
+    monkeypatch.setattr(ServerSource, "_values", lambda _, queries: dict.fromkeys(queries, "0"))
+    monkeypatch.setattr(ServerSource, "_lines", lambda _, queries: catalog if "_schema" in queries[0] else ["."])
+    source = {"dialect": "mysql", "command": ["same"], "environment": {}}
+    poller = Poller({"source": source})
+    assert poller.report({})["tables"] == {}
+    catalog.append(column("jobs"))
+
+    report = poller.report({"source": source | {"command": [container]}})
+
+    assert (list(report["tables"]), start.call_count) == (["jobs"], clients)
