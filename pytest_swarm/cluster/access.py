@@ -139,6 +139,8 @@ class RunningLoad(Protocol):
     @property
     def is_open_ended(self) -> bool: ...
 
+    def complete_baseline(self) -> None: ...
+
     def accepts_downtime(self, service: str) -> bool: ...
 
     def add_release(self, audit: Callable[[], ReleaseAudit]) -> None: ...
@@ -146,6 +148,12 @@ class RunningLoad(Protocol):
     def on_state(self, release: Any, state: State) -> bool: ...
 
     def during_state(self, state: State) -> AbstractContextManager[None]: ...
+
+
+def complete_baselines(swarm: SwarmAccess) -> None:
+    """Call this before any change: a load may have left the rest of its baseline to the control of a release."""
+    for load in swarm.running_loads:
+        load.complete_baseline()
 
 
 class ClusterAccess(SwarmAccess, Protocol):

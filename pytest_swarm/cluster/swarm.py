@@ -15,7 +15,7 @@ from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Replacement
-from pytest_swarm.cluster.access import Goal, RunningLoad, SwarmNode
+from pytest_swarm.cluster.access import Goal, RunningLoad, SwarmNode, complete_baselines
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.images.content import ResolvedImage
@@ -349,6 +349,7 @@ class Swarm(abc.ABC):
     @contextlib.contextmanager
     def _in_progress(self, kind: OperationKind, subject: str) -> Iterator[float]:
         """List an operation that reaches `operations` only at its end, and yield its start."""
+        complete_baselines(self)
         operation = Operation.of(kind, clock.now(), math.inf, subject=subject)
         self.operations_in_progress.append(operation)
         try:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import json
 import os
 import secrets
 import shutil
@@ -16,7 +17,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
@@ -27,10 +28,11 @@ from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUS
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
 from pytest_swarm.load.container_files import FILES_LINK, HOME, RESULTS_LINK, archive_of
-from pytest_swarm.load.project.container_copy import ContainerCopy, install_packages
+from pytest_swarm.load.project.container_copy import CERTIFI_FILES, CERTIFI_LINKS, ContainerCopy, install_packages
+from pytest_swarm.load.project.distributions import installed_in
 from pytest_swarm.load.project.remedies import Gaps, remedy_for
 from pytest_swarm.load.project.scan import LocustProject, scan_project
-from pytest_swarm.load.project.search_path import python_path
+from pytest_swarm.load.project.search_path import python_path, site_folders
 from pytest_swarm.load.project.site_packages import SitePackages
 from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
@@ -42,7 +44,7 @@ from pytest_swarm.runtime.program import terminate_all
 from pytest_swarm.runtime.secret_values import secret_values
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from swarm_loadgen.config import Config, UserLocustfile
+from swarm_loadgen.config import PROJECT_FILE, Config, UserLocustfile
 from swarm_loadgen.masking import Mask, environment_values
 
 if TYPE_CHECKING:
@@ -76,8 +78,6 @@ class ContainerLauncher:
         self, cluster: Cluster, name: str, files: Path, results: Path, project: LocustProject | None = None
     ) -> None:
         self._copy = ContainerCopy(project) if project else None
-        self.user = self._copy.place(self._copy.project.folder) if self._copy else self.files
-        self.locustfile = self._copy.place(self._copy.project.file) if self._copy else ""
         self._cluster = cluster
         # Unique, because a broken connection may have left the containers of an earlier load.
         self._name = f"{name}-{secrets.token_hex(2)}"
@@ -99,6 +99,14 @@ class ContainerLauncher:
     def confidential(self) -> set[str]:
         return self._cluster.confidential
 
+    @property
+    def user(self) -> str:
+        return self._copy.place(self._copy.project.folder) if self._copy else self.files
+
+    @property
+    def locustfile(self) -> str:
+        return self._copy.place(self._copy.project.file) if self._copy else ""
+
     def prepare(self, environment: Mapping[str, str], *, has_control: bool = True) -> None:
         """Start the containers, so that Locust is imported while the caller deploys services, or waits for them.
 
@@ -111,8 +119,19 @@ class ContainerLauncher:
             self._locust_start = self._threads.submit(self._run_builtin)
         else:
             # These steps may take long, so they must not delay an interruption.
-            packages = self._copy.packages(self._cluster.host.version()["Arch"], self._cluster.progress)
+            packages = self._packages_of(self._copy)
             self._locust_start = self._threads.submit(self._run_project, environment, packages, self._copy.files())
+
+    def adopt(self, project: LocustProject, environment: Mapping[str, str]) -> bool:
+        """After `prepare` without a project, give it one, unless that could have changed how Locust is imported."""
+        copy = ContainerCopy(project)
+        if environment or project.variables or _own_python_path(project) or self._packages_of(copy).files:
+            return False
+        assert self._locust_start is not None
+        self._locust_start.result()
+        self._copy = copy
+        self._send_project(copy.files(), {})
+        return True
 
     def start_control(self) -> str:
         """Return HOST:PORT of the control target, once it has started."""
@@ -202,26 +221,35 @@ class ContainerLauncher:
     def _exited(self) -> Done[None] | NotYet:
         return NotYet("Locust is running") if self.is_running() else Done(None)
 
+    def _packages_of(self, copy: ContainerCopy) -> SitePackages:
+        return copy.packages(self._cluster.host.version()["Arch"], self._cluster.progress)
+
     def _run_builtin(self) -> None:
-        self._create(_builtin_command(self.files), {"PYTHONDONTWRITEBYTECODE": "1"}, HOME, [])
-        self._fill_and_start({}, {})
+        self._create({}, [])
+        self._fill_and_start()
+        installed_in(site_folders())  # cached for a Locust file
 
     def _run_project(self, environment: Mapping[str, str], packages: SitePackages, files: dict[str, Path]) -> None:
         copy = self._copy
         assert copy is not None
-        command = _project_command(self.files, [copy.place(folder) for folder in copy.project.search_path])
-        path = [copy.place(folder) for folder in python_path() if folder in copy.project.search_path]
-        self._create(command, {**copy.variables, **environment}, copy.place(copy.project.working_directory), path)
-        self._fill_and_start(files, install_packages(packages, self._container))
+        self._create({**copy.variables, **environment}, list(map(copy.place, _own_python_path(copy.project))))
+        self._send_project(files, install_packages(packages, self._container))
+        self._fill_and_start()
 
-    def _create(self, command: list[str], environment: Mapping[str, str], directory: str, path: list[str]) -> None:
+    def _send_project(self, files: dict[str, Path], links: dict[str, str]) -> None:
+        assert self._copy is not None
+        with archive_of(files, links) as archive:
+            self._container.put_archive("/", archive)
+        _write_project(self._files, self._copy.project, self._copy.place)
+
+    def _create(self, environment: Mapping[str, str], path: list[str]) -> None:
         variables = {**environment, "HOME": HOME, "PYTHONPATH": ":".join([GENERATOR_MOUNT, LOCUST_MOUNT, *path])}
-        options = {"environment": variables, "working_dir": directory, "mounts": [loads_mount(self._cluster.owner)]}
-        self._container = _python_container(self._cluster, self._name, command, **options)
+        options = {"environment": variables, "working_dir": HOME, "mounts": [loads_mount(self._cluster.owner)]}
+        self._container = _python_container(self._cluster, self._name, _command(self.files), **options)
 
-    def _fill_and_start(self, files: dict[str, Path], links: dict[str, str]) -> None:
+    def _fill_and_start(self) -> None:
         mirrored = {self.files: f"{self._folder}/{FILES}", self.results: f"{self._folder}/{RESULTS}"}
-        with archive_of(generator_files() | files, mirrored | links) as archive:
+        with archive_of(generator_files() | CERTIFI_FILES, mirrored | CERTIFI_LINKS) as archive:
             self._container.put_archive("/", archive)
         self._container.start()
 
@@ -247,10 +275,10 @@ class ProcessLauncher:
         _create_empty(Path(self.files))
         Path(self.files, GENERATOR.name).symlink_to(GENERATOR)
         if self._project is None:
-            self._run_locust(_builtin_command(self.files), {})
+            self._run_locust(_command(self.files, "--preload"), {})
         else:
-            search_path = [str(folder) for folder in self._project.search_path]
-            self._run_locust(_project_command(self.files, search_path), environment)
+            _write_project(Path(self.files), self._project, str)
+            self._run_locust(_command(self.files), environment)
 
     def start_control(self) -> str:
         # The process inherits the socket: another one could take a port that is free while Python starts.
@@ -314,12 +342,16 @@ class ProcessLauncher:
 Launcher = ContainerLauncher | ProcessLauncher
 
 
+def project_of(cluster: Swarm, settings: LoadSettings) -> LocustProject:
+    """Scan a load's Locust file, and have the cluster mask the secrets that it inherits."""
+    assert settings.locustfile is not None
+    project = scan_project(settings.locustfile, settings.options, settings.env)
+    cluster.confidential.update(secret_values(project.variables.items()), values_in_env_files(project.named_paths))
+    return project
+
+
 def launcher_for(cluster: Swarm, name: str, files: Path, results: Path, settings: LoadSettings) -> Launcher:
-    """Return the launcher of a load, and have the cluster mask the secrets that its Locust file inherits."""
-    project = None
-    if settings.locustfile is not None:
-        project = scan_project(settings.locustfile, settings.options, settings.env)
-        cluster.confidential.update(secret_values(project.variables.items()), values_in_env_files(project.named_paths))
+    project = None if settings.locustfile is None else project_of(cluster, settings)
     if has_local_network(cluster):
         return ContainerLauncher(cluster, name, files, results, project)
     return ProcessLauncher(files, results, project, cluster.confidential)
@@ -365,14 +397,18 @@ def _create_empty(folder: Path) -> None:
     folder.mkdir(parents=True)
 
 
-def _builtin_command(files: str) -> list[str]:
-    return ["-m", "swarm_loadgen.launch", "--preload", f"{files}/{CONFIG_FILE}"]
+def _command(files: str, *options: str) -> list[str]:
+    # The project must not shadow Locust's imports: -P omits the working directory.
+    return ["-P", "-m", "swarm_loadgen.launch", *options, f"{files}/{CONFIG_FILE}"]
 
 
-def _project_command(files: str, search_path: list[str]) -> list[str]:
-    # The project must not shadow Locust's imports: -P omits the working directory, and its other folders come last.
-    source = f"import sys; sys.path += {search_path!a}; from swarm_loadgen.launch import main; main()"
-    return ["-P", "-c", source, f"{files}/{CONFIG_FILE}"]
+def _own_python_path(project: LocustProject) -> list[Path]:
+    return [folder for folder in python_path() if folder in project.search_path]
+
+
+def _write_project(files: Path, project: LocustProject, place: Callable[[Path], str]) -> None:
+    folders = [project.working_directory, *project.search_path]
+    write_atomically(files / PROJECT_FILE, json.dumps(list(map(place, folders))))
 
 
 def _joined(error: str, remedy: str) -> str:

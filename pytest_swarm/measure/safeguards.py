@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, hidden_loss, safeguards_used
 from pytest_swarm.analysis.causes.long_requests import longest_beyond_grace
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.metrics import HIDDEN_KEY
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.loss_causes import LossInspection
@@ -41,7 +42,9 @@ def hidden_losses(
                 ledger, service.lifetimes, service.stops, lambda entry: inspection().serves(service, entry)
             )
             used = dataclasses.replace(used, long_request=longest)
-        facts = inspection().facts_on_path(service) if used else None
+        # No verdict shows the sample's fix, unless the budget asks for it.
+        advises_sample = HIDDEN_KEY in load.config.budget.limits
+        facts = inspection().facts_on_path(service, advises_sample=advises_sample) if used else None
         return hidden_loss(used, facts) if facts else None
 
     changed = [each for each in services if any(change.time > ledger.began for change in each.service.transitions)]

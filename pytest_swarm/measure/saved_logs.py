@@ -10,7 +10,7 @@ from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, READ_SECONDS, Log
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_logs
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import COPY_LABEL
+from pytest_swarm.cluster.services.service_copy import COPY_LABEL, is_twin
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
@@ -59,7 +59,7 @@ def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterato
     own = [service for service in services if service["ID"] in ids or label(service, NAMESPACE_LABEL) in stacks]
     specs = {service["Spec"]["Name"]: service["Spec"] for service in own}
     for service in services:
-        if (original := label(service, COPY_LABEL)) in specs:
+        if (original := label(service, COPY_LABEL)) in specs and not is_twin(service["Spec"]):
             yield LoggedService(service["ID"], specs[original], "copy")
         elif service["Spec"]["Name"] in specs:
             yield LoggedService(service["ID"], service["Spec"])

@@ -164,7 +164,7 @@ class Load:
             options: Further arguments for Locust's command line, such as `"--spawn-rate 2"`.
             tags: Run only the Locust tasks with one of these tags.
             exclude_tags: Leave out the Locust tasks with one of these tags.
-            before: How long a Locust file's users measure the old version before the block begins (default: 4 s).
+            before: How long a Locust file's users measure the old version before the change (default: 4 s).
             sweep: Each task of a Locust file also runs in each state of a stack's release, and writes data there.
                 `False` turns that off.
             crawl: The test also follows the application's links, calls the reads of its OpenAPI document, and submits

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Generic, TypeVar
 
+from pytest_swarm.runtime.background import raise_if_cancelled
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 
 __tracebackhide__ = is_expected
@@ -70,6 +71,7 @@ def wait_until(
             if obstacle is not None and (cause := obstacle(deadline - clock())):
                 raise CannotSucceed(f"stopped waiting for {what}: {cause}")
             describe(f"{what}, up to {timeout:.0f} s: {result.reason}")
+            raise_if_cancelled()
             sleep(interval)
 
 

@@ -25,7 +25,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume, is_twin
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
@@ -160,7 +160,8 @@ class CopiedServices:
         while self.ids:
             name, service_id = self.ids.popitem()
             if keep_logs:
-                keep_log(self._cluster, LoggedService(service_id, self._specs[name], "copy"))
+                spec = self._specs[name]
+                keep_log(self._cluster, LoggedService(service_id, spec, "twin" if is_twin(spec) else "copy"))
             with contextlib.suppress(*api_errors(DeadlineExceeded)):
                 if wait:
                     self._cluster.service(service_id).remove()

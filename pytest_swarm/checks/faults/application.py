@@ -155,7 +155,8 @@ class ApplicationCheck:
         try:
             generator.begin()
             if isinstance(generator, UserFileGenerator):
-                generator.measure_baseline()
+                generator.begin_baseline()
+                generator.complete_baseline()
             time.sleep(_TRIAL_SECONDS)
             generator.drain()
             return generator.reader.records()

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from pytest_swarm.cluster.access import ClusterAccess
+from pytest_swarm.cluster.access import ClusterAccess, complete_baselines
 from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.cluster.faults.inside_node import Process, empty_disk, fill_disk, process_id
 from pytest_swarm.cluster.faults.known_roles import KnownRoles
@@ -167,6 +167,7 @@ class Faults:
         """Inject a fault for at most `limit` seconds, and add it to the timeline. If injecting fails, undo it."""
         if not 0.0 < limit < math.inf:
             raise ValueError(f"a fault needs a limit in seconds, not {limit}")
+        complete_baselines(self.cluster)
         if not self.active:
             self.before_fault()
         fault = Fault(self, kind, name, nodes, undo, cuts, stranded)

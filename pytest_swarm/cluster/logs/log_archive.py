@@ -53,10 +53,10 @@ class LogArchive:
         """From now on, read only the new lines of each log, and keep them all until `trim`."""
         self._size = _FOLLOWED_SIZE * limit_factor
 
-    def trim(self) -> None:
-        """Keep only the lines that are saved."""
+    def trim(self, but: str | None = None) -> None:
+        """Keep only the lines that are saved, `but` all of the sources with this role."""
         with self._lock:
-            self._logs = {path: _bounded(log, 1) for path, log in self._logs.items()}
+            self._logs = {key: log if log.source.role == but else _bounded(log, 1) for key, log in self._logs.items()}
 
     def read(
         self, api: Any, sources: Sequence[LogSource], *, is_final: bool = False, seconds: float = READ_SECONDS

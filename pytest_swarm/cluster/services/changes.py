@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.access import Goal, ServiceAccess
+from pytest_swarm.cluster.access import Goal, ServiceAccess, complete_baselines
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.services import service_spec
 from pytest_swarm.cluster.services.disturbance import Disturbance
@@ -39,6 +39,7 @@ class SpecChange:
     def begin(self) -> Operation:
         """Submit the change, and record an operation that lasts no time."""
         service = self.goal.service
+        complete_baselines(service.cluster)
         started = clock.now()
         self._request()
         if self.goal.replaces_tasks:
@@ -54,6 +55,7 @@ class SpecChange:
         goal = self.goal
         service = goal.service
         disturbance = disturbance or Disturbance()
+        complete_baselines(service.cluster)
         with service.observer.follow():
             started = clock.now()
             old_image = self._request()

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.load_settings.keywords import RequestOptions
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.cluster.access import Goal, SwarmAccess
+from pytest_swarm.cluster.access import Goal, SwarmAccess, complete_baselines
 from pytest_swarm.cluster.logs.task_logs import LogReader, last_lines, plain_log
 from pytest_swarm.cluster.services import conditions, service_spec
 from pytest_swarm.cluster.services.changes import SpecChange, submit_change
@@ -411,6 +411,7 @@ class Service:
         """Remove the service, without waiting for its containers."""
         from docker.errors import NotFound
 
+        complete_baselines(self.cluster)
         self.observer.stop()
         with contextlib.suppress(NotFound):
             self._submit(lambda: self.cluster.api.remove_service(self.id), "removal", timeout)

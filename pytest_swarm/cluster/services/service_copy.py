@@ -8,6 +8,8 @@ from typing import Any
 from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, update_policy
 
 COPY_LABEL = "pytest-swarm.replay-copy"
+TWIN_LABEL = "pytest-swarm.twin"
+"""Marks a copy with data of its own. Nothing depends on its stop, and its log says nothing about the stack."""
 _MAX_NAME_LENGTH = 63
 _OF_CODE = ("Image", "Command", "Args", "Env", "Dir", "Mounts", "Configs", "Secrets")
 _GRACE_NANOSECONDS = 2_000_000_000
@@ -19,16 +21,17 @@ def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], 
     It runs on the node of a real task, to share that task's volumes, and is not restarted. `ports` are published there.
     """
     template = spec["TaskTemplate"]
+    of_twin = {TWIN_LABEL: "true"} if is_twin(spec) else {}
     container = {
         **template["ContainerSpec"],
         "Labels": {},
         "Healthcheck": {"Test": ["NONE"]},
-        "StopGracePeriod": _GRACE_NANOSECONDS,
+        "StopGracePeriod": 1 if of_twin else _GRACE_NANOSECONDS,
     }
     networks = template.get("Networks") or spec.get("Networks") or ()
     return {
         "Name": f"{spec['Name'][: _MAX_NAME_LENGTH - len(suffix) - 1]}-{suffix}",
-        "Labels": {**labels, COPY_LABEL: spec["Name"]},
+        "Labels": {**labels, **of_twin, COPY_LABEL: spec["Name"]},
         "TaskTemplate": {
             "ContainerSpec": container,
             "Resources": {"Limits": (template.get("Resources") or {}).get("Limits") or {}},
@@ -45,6 +48,10 @@ def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], 
             ],
         },
     }
+
+
+def is_twin(spec: Spec) -> bool:
+    return TWIN_LABEL in (spec.get("Labels") or {})
 
 
 def has_writable_volume(spec: Mapping[str, Any]) -> bool:

@@ -32,7 +32,8 @@ _USER_BASE = "/opt/packages"
 """Python's user site follows the standard library, and precedes the packages of `swarmd`."""
 _CERTIFI = f"{GENERATOR_MOUNT}/certifi"
 """Shadows the pinned package, which is read-only, with this machine's CA bundle: a team may have added its own CA."""
-_CERTIFI_LINKS = {f"{_CERTIFI}/{name}": f"{LOCUST_MOUNT}/certifi/{name}" for name in ("__init__.py", "core.py")}
+CERTIFI_FILES = {f"{_CERTIFI}/cacert.pem": Path(certifi.where())}
+CERTIFI_LINKS = {f"{_CERTIFI}/{name}": f"{LOCUST_MOUNT}/certifi/{name}" for name in ("__init__.py", "core.py")}
 _UPLOADING = threading.Lock()
 """Loads that start together may need the same packages."""
 
@@ -55,8 +56,7 @@ class ContainerCopy:
         """Return the project's files by their paths in the container."""
         files = {self.place(path): path for path in project_files(self.project)}
         files[f"{HOME}/.locust.conf"] = Path(os.path.expanduser("~/.locust.conf"))
-        files = {name: path for name, path in files.items() if not _is_reserved(name)}
-        return {**files, f"{_CERTIFI}/cacert.pem": Path(certifi.where())}
+        return {name: path for name, path in files.items() if not _is_reserved(name)}
 
     def packages(self, machine: str, progress: Callable[[str], None]) -> SitePackages:
         """Return the packages that the project needs. Those with compiled code may have to be downloaded."""
@@ -77,11 +77,10 @@ class ContainerCopy:
 
 def install_packages(packages: SitePackages, container: Any) -> dict[str, str]:
     """Copy the packages to the cluster's volume, and return the links to them that the container needs."""
-    links = dict(_CERTIFI_LINKS)
-    if packages.files:
-        with _UPLOADING:
-            links[f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages"] = _upload(packages, container)
-    return links
+    if not packages.files:
+        return {}
+    with _UPLOADING:
+        return {f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages": _upload(packages, container)}
 
 
 def _upload(packages: SitePackages, container: Any) -> str:

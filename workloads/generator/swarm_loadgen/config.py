@@ -22,6 +22,8 @@ HELD_CLIENTS = 10
 """The number of clients that hold a WebSocket or a stream open."""
 DEAD_NODE_FILE = "dead-node"
 """Beside the targets: the address of the last target that the load has left because its node was killed."""
+PROJECT_FILE = "project.json"
+"""Lies beside the configuration of a user's file. Has its working directory, and then its search path."""
 REQUESTS_FILE = "requests.jsonl"
 CONTROL_FILE = "control.jsonl"
 SUMMARY_FILE = "end.json"

@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import gc
 import importlib.metadata
+import json
+import os
 import sys
 import time
 import types
 from pathlib import Path
 
 from swarm_loadgen import locustfiles
-from swarm_loadgen.config import Config, UserLocustfile
+from swarm_loadgen.config import PROJECT_FILE, Config, UserLocustfile
 from swarm_loadgen.distributed.local_workers import Invitation, fork_workers
 from swarm_loadgen.locust_command import local_worker_arguments, locust_arguments
 
@@ -56,6 +58,7 @@ def main() -> None:
             sys.exit(f"{path} did not appear within {_WAIT_SECONDS:g} s")
         time.sleep(_POLL_SECONDS)
     config = Config.from_json(path.read_text(encoding="utf-8"))
+    _enter_project(path.with_name(PROJECT_FILE))
     locustfiles.CONFIG = config
     locustfiles.USER_FILE = config.workload.path if isinstance(config.workload, UserLocustfile) else ""
     patches.require_names(has_user_file=bool(locustfiles.USER_FILE))
@@ -67,6 +70,14 @@ def main() -> None:
         _open_local_ports(config.workload, config.targets_file)
     sys.argv = ["locust", *_take_role(config)]
     locust.main()  # type: ignore[no-untyped-call]
+
+
+def _enter_project(file: Path) -> None:
+    if file.exists():
+        directory, *search_path = json.loads(file.read_text(encoding="utf-8"))
+        os.makedirs(directory, exist_ok=True)  # in a container, it may have none of the project's files
+        os.chdir(directory)
+        sys.path += search_path
 
 
 def _preload() -> None:

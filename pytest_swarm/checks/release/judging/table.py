@@ -12,7 +12,8 @@ from pytest_swarm.checks.release.judging.judge import judge
 class ObservationTable:
     def __init__(self, rows: Iterable[Row] = ()) -> None:
         self._rows = list(rows)
-        self._cells: list[Cell] | None = None
+        self._judged: tuple[int, list[Cell]] = 0, []
+        """The cells of so many rows. Another thread may append meanwhile."""
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -26,7 +27,6 @@ class ObservationTable:
 
     def extend(self, rows: Iterable[Row]) -> None:
         self._rows.extend(rows)
-        self._cells = None
 
     def withdraw(self, state: State, since: int, reason: str) -> None:
         """Record that the rows from the index `since` on do not count, apart from those of the release's steps."""
@@ -35,6 +35,9 @@ class ObservationTable:
 
     def cells(self, state: State | None = None) -> list[Cell]:
         """Return the judgments so far, of one state or of all."""
-        if self._cells is None:
-            self._cells = judge(self._rows)
-        return [cell for cell in self._cells if state in (None, cell.state)]
+        count, cells = self._judged
+        if count != len(self._rows):
+            rows = self._rows.copy()
+            cells = judge(rows)
+            self._judged = len(rows), cells
+        return [cell for cell in cells if state in (None, cell.state)]

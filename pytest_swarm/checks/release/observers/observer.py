@@ -13,6 +13,7 @@ from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.checks.release.judging.table import ObservationTable
 from pytest_swarm.checks.release.observers.accepted_restarts import AcceptedRestarts
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import TableWatch
+from pytest_swarm.checks.release.observers.order import Ordered
 from pytest_swarm.checks.release.observers.timeline import ReleaseTimeline
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.checks.schema.check import SchemaCheck
@@ -38,7 +39,7 @@ class SweepAttempt(NamedTuple):
     failures: Sequence[Example] = ()
 
 
-class SweepMember:
+class SweepMember(Ordered):
     """What the probes, the observers and the steps have in common. A subclass overrides what it needs."""
 
     explainers: Sequence[Explainer] = ()

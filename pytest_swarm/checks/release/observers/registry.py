@@ -7,15 +7,10 @@ from pytest_swarm.checks.release.observers.files.observer import FilesObserver
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.logs.stack_logs import StackLogs
 from pytest_swarm.checks.release.observers.observer import SweepObserver
+from pytest_swarm.checks.release.observers.order import in_order
 from pytest_swarm.checks.release.observers.stores.emptied_stores import StoresObserver
 from pytest_swarm.checks.release.observers.tables.growth import TablesObserver
 
-OBSERVERS: tuple[type[SweepObserver], ...] = (
-    StackLogs,  # before the jobs, because it shows which of them have failed in an accepted restart
-    TablesObserver,
-    FilesObserver,
-    StoresObserver,
-    BackgroundWork,
-    EffectsObserver,  # after the jobs, whose audit it completes
+OBSERVERS: tuple[type[SweepObserver], ...] = in_order(
+    (StackLogs, TablesObserver, FilesObserver, StoresObserver, BackgroundWork, EffectsObserver)
 )
-"""In the order of their calls."""

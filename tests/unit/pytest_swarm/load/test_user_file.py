@@ -11,6 +11,7 @@ import pytest
 from pytest_swarm import InvalidRun
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.cluster.access import complete_baselines
 from pytest_swarm.load import user_file
 from swarm_loadgen.user_file.reports import TaskError
 from tests.unit.pytest_swarm.books import record
@@ -101,3 +102,28 @@ def test_the_exit_code_of_a_file_is_no_finding_if_losses_exceed_the_budget(tmp_p
 
     codes = [finding.code for finding in stage.run.result.findings]
     assert ("locustfile-exit-code" in codes) is bool(allowed)
+
+
+@pytest.mark.parametrize(
+    ("has_from_ref", "keywords", "waits_first"),
+    [(True, {}, False), (False, {}, True), (True, {"before": 5}, True), (True, {"sweep": False}, True)],
+)
+def test_a_baseline_that_a_control_may_share_still_precedes_any_change(
+    tmp_path, monkeypatch, has_from_ref, keywords, waits_first
+) -> None:
+    stage = Stage(tmp_path, monkeypatch, None, parse_settings({"locustfile": tmp_path / "f.py", **keywords}))
+    stage.end("answered")
+    (tmp_path / "end.json").unlink()
+    (tmp_path / "users.json").write_text(json.dumps({"running": 1, "is_spawning": False}))
+    stage.container.status = "running"
+    waits = []
+    monkeypatch.setattr(user_file.UserFileGenerator, "await_baseline", lambda _: waits.append("baseline"))
+    stage.run.cluster.stack_facts[""].old_tree = Path if has_from_ref else None
+
+    with stage.run as run:
+        waits.append("block")
+        complete_baselines(run.cluster)
+        complete_baselines(run.cluster)
+        stage.end("answered")
+
+    assert waits == (["baseline", "block"] if waits_first else ["block", "baseline"])

@@ -37,10 +37,10 @@ def updated(name: str, check: tuple[str, ...]) -> Any:
 )
 def test_which_services_are_inspected_and_named(monkeypatch, engine, network, check, inspected, named) -> None:
     on_path = {"web": ServiceFacts(replicas=1, order="start-first", has_healthcheck=False, awaits_listening=True)}
-    facts_on_path = mock.Mock(side_effect=lambda service: on_path.get(service.name))
+    facts_on_path = mock.Mock(side_effect=lambda service, **_: on_path.get(service.name))
     monkeypatch.setattr(safeguards, "LossInspection", lambda *_: SimpleNamespace(facts_on_path=facts_on_path))
     load = mock.Mock(swarm=SimpleNamespace(engine=engine_named(engine), network=network))
-    load.config.budget.downtimes = {}
+    load.config.budget.downtimes = load.config.budget.limits = {}
     ledger = mock.Mock(began=1.0, phases=())
 
     found = safeguards.hidden_losses(load, [updated("web", check), updated("worker", check)], ledger, (), ())

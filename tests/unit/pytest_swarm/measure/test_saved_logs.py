@@ -12,7 +12,7 @@ from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cluster.logs import log_archive
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
 from pytest_swarm.cluster.services.one_shot import run_once
-from pytest_swarm.cluster.services.service_copy import COPY_LABEL
+from pytest_swarm.cluster.services.service_copy import COPY_LABEL, TWIN_LABEL
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.results_folder import clear_results
 from pytest_swarm.measure.saved_logs import save_logs
@@ -74,6 +74,15 @@ def test_a_copy_is_saved_with_its_service(memory: Any, tmp_path: Path) -> None:
     save_logs(memory, memory.service("shop_web"), tmp_path)
 
     assert files_in(tmp_path)["web.log"][1] == f"{TIME} shop_web.1.t3 (shop:2, copy) | tasks/t3"
+
+
+def test_a_running_twin_is_not_read_with_the_stack_whose_mix_it_would_fail(memory: Any, tmp_path: Path) -> None:
+    memory.add("shop_web-copy", "shop:2", stack="")
+    memory.api.by_name["shop_web-copy"]["Spec"]["Labels"] |= {COPY_LABEL: "shop_web", TWIN_LABEL: "true"}
+
+    save_logs(memory, memory.service("shop_web"), tmp_path)
+
+    assert files_in(tmp_path)["web.log"] == [f"{TIME} shop_web.1.t0 (shop:1) | tasks/t0"]
 
 
 def test_a_series_without_a_load_saves_a_local_cluster_but_nothing_of_an_earlier_test(

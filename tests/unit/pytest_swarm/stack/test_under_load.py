@@ -26,6 +26,9 @@ class FakeLoad:
         self.releases = {}
         self.swept = []
 
+    def complete_baseline(self):
+        pass
+
     def add_release(self, audit):
         self.releases[audit] = None
 

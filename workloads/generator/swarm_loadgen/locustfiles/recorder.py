@@ -59,7 +59,7 @@ class Recorder:
         self._runner = cast(Runner, environment.runner)
         self.users = Users(self._runner)
         self.errors = TaskErrors(locustfiles.USER_FILE)
-        self._reads = Reads(site)
+        self.reads = Reads(site)
         self.leads = Leads()
         self.created = CreatedRecords()
         role = locustfiles.ROLE
@@ -87,7 +87,7 @@ class Recorder:
         self.errors.on_response(record, event.get("response"))
         # Only the shutdown check of a local cluster needs the credentials.
         if _load().ports.is_isolated:
-            self._reads.on_response(record, event.get("response"))
+            self.reads.on_response(record, event.get("response"))
             self._note_lead(record, event.get("response"))
             self.created.learn(record, event.get("response"))
         self._records.write(self._connections.complete(record))
@@ -113,7 +113,7 @@ class Recorder:
         self._is_closed = True
         gevent.killall(self._greenlets)
         if self._role.sends_requests:
-            send_report(self._runner, self.users.counts(), self.errors.take(), self._reads.of_site())
+            send_report(self._runner, self.users.counts(), self.errors.take(), self.reads.of_site())
         self._role.wait_for_workers()
         self._records.close()
         if self._control is not None:
@@ -203,15 +203,16 @@ def start(environment: Environment, **_: Any) -> None:
     environment.events.test_stopping.add_listener(recorder.on_stopping)  # type: ignore[no-untyped-call]
     environment.events.test_stop.add_listener(recorder.on_stop)  # type: ignore[no-untyped-call]
     if locustfiles.ROLE.writes_results and not _load().only_sweeps:
-        sweeper = Sweeper(environment, locustfiles.CONFIG, recorder.leads, recorder.created)
+        sweeper = Sweeper(environment, locustfiles.CONFIG, recorder.leads, recorder.created, recorder.reads)
         patches.listen_first(environment.events.test_stop, functools.partial(recorder.wait_for_sweeps, sweeper))
         gevent.spawn(sweeper.serve)
 
 
-def sweep_without_load(environment: Environment, **_: Any) -> None:
+def sweep_without_load(environment: Environment, **_options: Any) -> None:
     """Locust would start its users after this listener."""
     if _load().only_sweeps:
-        Sweeper(environment, locustfiles.CONFIG, Leads(), CreatedRecords()).serve()
+        _, site = _connect_to_cluster(environment)
+        Sweeper(environment, locustfiles.CONFIG, Leads(), CreatedRecords(), Reads(site)).serve()
         os._exit(0)
 
 

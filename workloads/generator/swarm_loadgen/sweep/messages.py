@@ -9,7 +9,7 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.user_file.reports import TaskError
+from swarm_loadgen.user_file.reports import Read, TaskError
 
 ORDER_FILE = "sweep-order.json"
 RESULT_FILE = "sweep.json"
@@ -191,6 +191,8 @@ class Result:
     """The reads of the Locust tasks, with which a crawl begins."""
     leads: Sequence[Offer] = dataclasses.field(default=(), repr=False)
     """After the load, its reads that a crawl should begin with."""
+    reads: Sequence[Read] = dataclasses.field(default=(), repr=False)
+    """A successful request of each route: of the load once it has ended, or of the users of a crawl."""
     is_out_of_time: bool = False
     """Whether the limit that a crawl has reached is its time."""
     has_records: bool = False
@@ -217,6 +219,7 @@ class Result:
             sent["records"] = [ClientRecord.from_json(record) for record in sent["records"]]
         fields |= {name: [Generated(**sent) for sent in fields[name]] for name in ("generated", "starts")}
         fields["records"] = [ReadRecord(*read) for read in fields["records"]]
+        fields["reads"] = [Read(**read) for read in fields["reads"]]
         fields["leads"] = [Offer(*offer) for offer in fields["leads"]]
         fields["steps"] = [Step(**step) for step in fields["steps"]]
         fields["revisits"] = [Revisit(**revisit) for revisit in fields["revisits"]]

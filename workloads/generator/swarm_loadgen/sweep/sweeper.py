@@ -40,6 +40,7 @@ from swarm_loadgen.sweep.think_time import intercept_sleeps
 from swarm_loadgen.sweep.visitor import Habits, Span, Visitor
 from swarm_loadgen.targets import Target, parse_target
 from swarm_loadgen.user_file.events import SENT, record_of_event
+from swarm_loadgen.user_file.reads import Reads
 from swarm_loadgen.user_file.task_errors import TaskErrors
 from swarm_loadgen.user_file.users import live_users
 
@@ -68,7 +69,10 @@ class _OutOfTime(Exception):
 
 
 class Sweeper:
-    def __init__(self, environment: Environment, config: Config, leads: Leads, created: CreatedRecords) -> None:
+    def __init__(
+        self, environment: Environment, config: Config, leads: Leads, created: CreatedRecords, reads: Reads
+    ) -> None:
+        self._reads = reads
         self._created = created
         self._leads = leads
         self._environment = environment
@@ -179,6 +183,7 @@ class Sweeper:
             revisits=sorted(self._revisits.results, key=lambda each: each.number) if order.revisits else (),
             has_records=order.follows_load and bool(self._created),
             leads=list(self._offers_of_leads()) if order.follows_load else (),
+            reads=list(self._reads.of_site()) if order.follows_load else (),
             secrets=SENT.values(),
         )
 
@@ -201,6 +206,7 @@ class Sweeper:
             generated=generated,
             starts=self._crawler.starts,
             offered=self._crawler.offered,
+            reads=list(self._reads.of_site()),
             is_out_of_time=self._crawler.is_out_of_time,
             secrets=SENT.values(),
         )
@@ -221,7 +227,7 @@ class Sweeper:
         def record(step: Step, event: Mapping[str, Any]) -> ClientRecord:
             found = self._record(event)
             if found.request_class == ANSWERED and found.shape and hasattr(event["response"], "request"):
-                responses.append((id(step), event["response"]))
+                responses.append((id(step), found, event["response"]))
             return found
 
         visitor = Visitor(tree, "", self._environment, self._load.path, record, self._habits)
@@ -232,7 +238,10 @@ class Sweeper:
             visitor.end_sweep()
         self._starts += [step for step in visitor.steps if step.is_start]
         live = set(map(id, visitor.live_steps))
-        return visitor.user, [response for step, response in responses if step in live]
+        lasting = [(found, response) for step, found, response in responses if step in live]
+        for found, response in lasting:
+            self._reads.on_response(found, response)
+        return visitor.user, [response for _, response in lasting]
 
     def _repeat(self, order: Order, target: Target | None) -> list[Step]:
         """Begin, redirect or end the repetitions. Only their end has steps."""

@@ -42,6 +42,7 @@ from pytest_swarm.checks.release.observers.jobs.background import (
 )
 from pytest_swarm.checks.release.observers.jobs.ledger import Delivery
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepObserver
+from pytest_swarm.checks.release.observers.order import Asset
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import counted
@@ -52,6 +53,7 @@ _IDLE_SECONDS = 30.0
 
 class EffectsObserver(SweepObserver, JobWitness):
     explainers = (EffectsExplainer(),)
+    needs = frozenset({Asset.JOBS})
 
     def __init__(self, stack: ObservedStack) -> None:
         super().__init__(stack)

@@ -28,6 +28,7 @@ from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.analysis.tracebacks import details_after, entry_around, frames_in
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepAttempt, SweepObserver
+from pytest_swarm.checks.release.observers.order import Asset
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import RawLog
 from pytest_swarm.cluster.logs.log_lines import parse_lines
@@ -44,6 +45,8 @@ _READ_SECONDS = 20.0
 
 class StackLogs(SweepObserver):
     """Turns each log line into rows once."""
+
+    provides = frozenset({Asset.LOGGED_ERRORS})
 
     def __init__(self, stack: ObservedStack) -> None:
         super().__init__(stack)
@@ -136,7 +139,7 @@ class StackLogs(SweepObserver):
             if name is not None and log.source.role in ("", "copy"):
                 for row in self._of_task(name, log, attempt, stops.get(log.source.path, math.inf)):
                     rows.setdefault((row.state, row.subject, row.symptom, row.weight), row)
-        self._archive.trim()
+        self._archive.trim(but="twin")  # those are judged later
         return list(rows.values())
 
     def _of_task(self, name: str, log: RawLog, attempt: SweepAttempt, stopped: float) -> Iterator[Row]:

@@ -61,14 +61,17 @@ class ControlSweep:
         successes = {} if status_only else baselines_of(records, math.inf)
         self._baselines = {endpoint: ResponseBaseline(own) for endpoint, own in successes.items()}
         self._succeeding = {route_of(record) for record in records if is_success(record)}
-        self._of_routes = {
-            (route_of(record), fault.what) for record in (*records, *of_load) if (fault := _loss(record))
-        }
+        self._of_routes: set[tuple[str, str]] = set()
+        self.routes: set[str] = set()
+        self.add([*records, *of_load])
         self._of_tasks = {(step.task, fault.what) for step in steps for fault in map(_loss, step.records) if fault}
         self._of_tasks |= {(step.task, step.error.kind) for step in steps if step.error}
-        self.routes = set(map(route_of, (*records, *of_load)))
         self.endless = {step.task for step in steps if step.is_cut and not step.is_start}
         """The tasks that later sweeps leave out."""
+
+    def add(self, records: Sequence[ClientRecord]) -> None:
+        self._of_routes |= {(route_of(record), fault.what) for record in records if (fault := _loss(record))}
+        self.routes |= set(map(route_of, records))
 
     def too_long(self) -> list[str]:
         """Return the steps that were cut, except for those that hold a connection open: no limit would suffice."""

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from typing import cast
 
 from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.observer import ObservedStack
 from pytest_swarm.checks.release.probes.locust.control import observe_load
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
+from pytest_swarm.load.user_file import UserFileGenerator
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 
@@ -26,6 +28,14 @@ class LoadRows:
     def records(self) -> list[ClientRecord]:
         """Return the requests so far that no fault has disturbed."""
         return self._stack.timeline.undisturbed(self._stack.load.generator.reader.records())
+
+    def rest_of_baseline(self, known: Sequence[ClientRecord]) -> Iterator[Row]:
+        """Wait for the end of the load's baseline, and add its further requests to the control."""
+        generator = cast(UserFileGenerator, self._stack.load.generator)
+        generator.await_baseline()
+        rest = [record for record in self.records()[len(known) :] if record.finished <= generator.baseline_end]
+        self._files.new_control.add(rest)
+        return observe_load(State.OLD, rest)
 
     def has_failed(self, since: float) -> bool:
         """Whether the losses since a moment have broken the budget."""

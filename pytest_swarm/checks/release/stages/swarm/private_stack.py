@@ -27,6 +27,7 @@ from pytest_swarm.cluster.services.conditions import (
 )
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
+from pytest_swarm.cluster.services.service_copy import TWIN_LABEL
 from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, with_container
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
 from pytest_swarm.runtime.nested import lookup
@@ -293,4 +294,6 @@ class PrivateStack:
         hosts = [f"127.0.0.1 {each}" for name in local for each in names_of(self._specs[name])]
         hosts += [entry for name, task in tasks.items() for entry in host_entries(self._specs[name], task, spec)]
         hosts += spec["TaskTemplate"]["ContainerSpec"].get("Hosts") or ()
+        if self._snapshot:
+            spec = {**spec, "Labels": {**spec.get("Labels", {}), TWIN_LABEL: "true"}}
         return with_container(spec, Hosts=hosts, Mounts=list(self._volumes.mounts_for(spec)))

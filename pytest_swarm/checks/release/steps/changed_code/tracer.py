@@ -14,6 +14,7 @@ from pytest_swarm.checks.release.errors import sweep_errors
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork, may_be_running
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
+from pytest_swarm.checks.release.observers.order import Asset
 from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint
 from pytest_swarm.checks.release.stages.swarm.containers import WorkerContainer, containers_of
 from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
@@ -37,6 +38,10 @@ _MAX_SWEEPS = 3
 
 
 class Tracer(LaterStep):
+    needs = frozenset({Asset.MIXES, Asset.OBSERVERS})
+    awaits = frozenset({Asset.CRAWLS})
+    disturbs = frozenset({Asset.LEDGER})
+
     def __init__(self, swept: SweptRelease) -> None:
         super().__init__(swept)
         self._cluster = swept.stack.cluster
@@ -116,8 +121,10 @@ class Tracer(LaterStep):
             # A worker's start takes the longest.
             if not self._has_run_all():
                 self._trace_the_rest(servers)
-        if not self._has_run_all() and any(order.plan for order in self._swept.twins.plans):
-            self._trace_generated_requests()
+        if not self._has_run_all():
+            self._swept.wait_for(Asset.CRAWLS)
+            if any(order.plan for order in self._swept.twins.plans):
+                self._trace_generated_requests()
 
     def _has_run_all(self) -> bool:
         return self._reports.has_run_all(number for number, change in enumerate(self._changes) if change.runtime)

@@ -18,6 +18,7 @@ from pytest_swarm.checks.release.judging.experiment_decisions import Question, c
 from pytest_swarm.checks.release.judging.reasons import open_questions, open_requests
 from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.logs.stack_logs import StackLogs
+from pytest_swarm.checks.release.observers.order import Asset
 from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint, PrivateData
 from pytest_swarm.checks.release.stages.swarm.parts import find_parts
 from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
@@ -32,7 +33,8 @@ from swarm_loadgen.user_file.accepted import route_of
 
 class ExperimentsStep(LaterStep):
     explainers = (StartsExplainer(),)
-    is_observed = False
+    needs = frozenset({Asset.CRAWLS})
+    disturbs = frozenset({Asset.OBSERVERS, Asset.JUDGMENT})
     _with_schema: frozenset[str] = frozenset()
     """The services that had a database before the release."""
 
@@ -46,7 +48,7 @@ class ExperimentsStep(LaterStep):
         questions, requests = open_questions(cells, early), open_requests(cells)
         updates = of_kind(self._stack.timeline.operations, OperationKind.UPDATE)
         has_failed_update = any(update.has_failed for update in updates)
-        if not (questions or requests or has_failed_update):
+        if not (self._has_own_file and (questions or requests or has_failed_update)):
             return
         if obstacle := self._obstacle_to_copies(State.OLD if has_failed_update else State.NEW):
             self._swept.investigation = Investigation(interruption=f"no experiment ran, because {obstacle}")

@@ -30,6 +30,7 @@ _AGEING_SECONDS = 15.0
 
 
 class HousekeepingStep(LaterStep):
+    uses_only_twins = True
     _note = ""
 
     def run(self) -> None:

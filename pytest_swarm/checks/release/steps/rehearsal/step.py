@@ -7,6 +7,7 @@ from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.errors import sweep_errors
+from pytest_swarm.checks.release.observers.order import Asset
 from pytest_swarm.checks.release.steps.rehearsal.problems import RehearsalExplainer
 from pytest_swarm.checks.release.steps.rehearsal.rehearser import Rehearser
 from pytest_swarm.checks.release.steps.step import LaterStep
@@ -14,13 +15,14 @@ from pytest_swarm.checks.release.steps.step import LaterStep
 
 class RehearsalStep(LaterStep):
     explainers = (RehearsalExplainer(),)
-    is_observed = False
+    needs = frozenset({Asset.MIXES, Asset.JUDGMENT})
+    disturbs = frozenset({Asset.OBSERVERS})
     _audit: RehearsalAudit | None = None
 
     def run(self) -> None:
         swept = self._swept
         stack = self._stack
-        if stack.shutdown is None or State.NEW not in stack.timeline.reached:
+        if stack.shutdown is None or not self._has_own_file or State.NEW not in stack.timeline.reached:
             return
         try:
             swept.end_load(awaits_recovery=False)

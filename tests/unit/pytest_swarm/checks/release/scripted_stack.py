@@ -8,6 +8,7 @@ import dataclasses
 import datetime
 import functools
 import time
+from concurrent.futures import Future
 from pathlib import Path
 from types import SimpleNamespace as Fake
 from unittest import mock
@@ -33,7 +34,7 @@ from pytest_swarm.checks.release.observers.jobs.ledger import StackTask
 from pytest_swarm.checks.release.observers.logs import stack_logs
 from pytest_swarm.checks.release.observers.stores import emptied_stores
 from pytest_swarm.checks.release.observers.stores.emptied_stores import StoreReading
-from pytest_swarm.checks.release.schedules.under_load import check, sweeps
+from pytest_swarm.checks.release.schedules.under_load import check, lanes, sweeps
 from pytest_swarm.checks.release.stages.swarm import stage, worker_copies
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
 from pytest_swarm.checks.release.steps.experiments import step as experiments
@@ -42,6 +43,7 @@ from pytest_swarm.checks.release.steps.mixes import tiers
 from pytest_swarm.checks.release.steps.worker_stops import step as worker_stops
 from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
 from pytest_swarm.cluster.logs.log_files import LogSource
+from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.check import EndedLoad
 from pytest_swarm.measure.measurement import result_of
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
@@ -61,6 +63,19 @@ TASKS = ("list", "export")
 
 def nothing(*_, **__):
     pass
+
+
+class WhenAwaited(Future):
+    """Runs a step on the twins only when its end is awaited, so that the lanes do not share the clock by chance."""
+
+    def __init__(self, function, *_):
+        super().__init__()
+        self._function = function
+
+    def result(self, timeout=None):
+        if not self.done():
+            self.set_result(self._function())
+        return super().result()
 
 
 @dataclasses.dataclass
@@ -125,8 +140,11 @@ class Site:
     schema: object = None
     watch: object = None
     stop: dict = dataclasses.field(default_factory=dict)
+    baseline: float = 0.0
+    """What the load has left of its baseline to the control."""
 
     def __post_init__(self):
+        self.waited = 0.0
         self.enqueued = []
         self.read_at = 0.0
         self.private_stacks = []
@@ -172,6 +190,9 @@ class Site:
         load = Fake(
             swarm=self.cluster, service=web, entrance=web, workload=settings, config=config, generator=generator
         )
+        load.is_in_baseline = bool(self.baseline)
+        vars(generator).update(baseline_end=self.time + self.baseline, has_ended=bool, _launcher=Fake(now=self.advance))
+        generator.await_baseline = functools.partial(UserFileGenerator.await_baseline, generator)
         changes = {
             name: Fake(service=service, old_spec=self._spec(name, "old"), new_spec=self._spec(name, "new"))
             for name, service in self.services.items()
@@ -247,6 +268,10 @@ class Site:
         self.time += seconds
         return self.time
 
+    def _sleep(self, seconds):
+        self.waited += seconds
+        self.advance(seconds)
+
     def enqueue(self, state, fates):
         for fate in fates:
             is_diverted = state is State.OLD_WORKERS and self.paused_worker_takes > 0
@@ -291,8 +316,8 @@ class Site:
         )
         written = iter([{}, {self.written: "web"} if self.written else {}, {}, dict.fromkeys(self.new_files, "web")])
         lasting = dict.fromkeys(self.new_files if self.keeps_new_files else (), "web")
-        replace(time, "sleep", self.advance)
-        replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
+        replace(time, "sleep", self._sleep)
+        replace(background, "wait_until", functools.partial(background.wait_until, sleep=self._sleep))
         replace(clock, "now", self.advance)
         for module in (service_roles, tiers):
             replace(module, "listens", lambda _, service: service.name in self.listening)
@@ -319,6 +344,8 @@ class Site:
         readings = Fake(read=lambda: {"cache": StoreReading("task", self.flushes(self.live), is_durable=False)})
         replace(emptied_stores, "StoreReader", lambda *_: readings)
         replace(experiments, "find_parts", lambda *_: Fake(sources=self.parts, servers=["web"]))
+        replace(lanes, "in_background", WhenAwaited)
+        replace(lanes, "wait", nothing)
         replace(sweeps, "Twins", lambda *_: self.twins)
         replace(stage, "PrivateStack", self._private_stack)
 

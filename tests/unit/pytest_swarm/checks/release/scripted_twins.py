@@ -59,7 +59,7 @@ class ScriptedTwins:
 
         crawler = Crawler([sign_in], record=None)
         version = "old" if state.has_old_server else "new"
-        site = SwarmSite(tasks={f"web{version}copy{state}{twin.number}": "web"})
+        site = SwarmSite(tasks={f"web{version}twin{state}{twin.number}": "web"})
         yield Twin(state, site, lambda order: self._alone(self._crawl, crawler, twin, order))
         self._alone(self.site.read_logs)
 
@@ -97,7 +97,7 @@ class ScriptedTwins:
         if status >= 500:
             twin = request.twin
             version = "old" if twin.state.has_old_server else "new"
-            self.site.write_line("web", version, "KeyError: 'total'", "copy", f"{twin.state}{twin.number}")
+            self.site.write_line("web", version, "KeyError: 'total'", "twin", f"{twin.state}{twin.number}")
         path = route.partition(" ")[0].replace("{id}", "*")
         now = self.site.advance()
         record = ClientRecord(

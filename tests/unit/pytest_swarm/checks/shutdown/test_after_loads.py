@@ -117,6 +117,16 @@ def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], histor
     assert checked(update(), web).audits.shutdown.image == tested
 
 
+def test_a_stop_that_has_passed_in_a_twin_stands_only_for_its_own_service(faulty: set[str]) -> None:
+    web, api = (FakeService(name, (f"{name}:1", BEFORE), (f"{name}:2", DURING)) for name in ("web", "api"))
+    of_twin = ShutdownAudit(service="web", request="GET /twin", is_own_request=True, stops=(STOP,))
+    result = dataclasses.replace(update(), audits=Audits(shutdown=of_twin))
+
+    audits = checked(result, web, api).audits.shutdown.of_each_service()
+
+    assert [(audit.service, audit.request) for audit in audits] == [("web", "GET /twin"), ("api", "")]
+
+
 @pytest.mark.parametrize(
     ("target", "budget", "may_stop_tasks", "may_begin_with_copy"),
     [

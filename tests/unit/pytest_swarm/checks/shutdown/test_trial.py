@@ -48,6 +48,7 @@ def checked(monkeypatch: pytest.MonkeyPatch, copies: list[int]) -> Iterator[Chec
         has_old: bool = False,
         lacks_keep_alive: bool = False,
         log: tuple[str, ...] = (),
+        screens: dict[str, bool] | None = None,
         **rights: bool,
     ) -> tuple[ShutdownAudit, list[str]]:
         used: list[str] = []
@@ -79,6 +80,8 @@ def checked(monkeypatch: pytest.MonkeyPatch, copies: list[int]) -> Iterator[Chec
         subject = tasks.CheckedVersion(web, spec, old_spec=old_spec, **rights)
         traffic = traffic_of_keywords({"path": "/a?key=1"}, {}, "n1")
         one_check = check.ShutdownTrial(swarm, subject, dataclasses.replace(traffic, lacks_keep_alive=lacks_keep_alive))
+        if screens:
+            return one_check.screen(web.tasks()[0], **screens), used
         audit = one_check.run()
         stopped = [kind for kind, outcome in zip(used, outcomes, strict=False) if not isinstance(outcome, Exception)]
         assert len(one_check.stopper.stopped_tasks) == sum(kind.startswith("own") for kind in stopped)
@@ -95,6 +98,24 @@ def test_a_correct_service_is_stopped_once(checked: Check) -> None:
     audit, used = checked(clean())
 
     assert (audit.metrics(), audit.request, used) == ({"abandoned": 0}, "GET /a", ["own"])
+
+
+@pytest.mark.parametrize(
+    ("stop", "has_dependency", "passes"),
+    [
+        (at_dependency(200), True, True),
+        (clean(), False, True),
+        (clean(), True, False),
+        (at_dependency(500, after=0.1), True, False),
+        (cut(), False, False),
+        (clean(suspensions=()), False, False),
+    ],
+    ids=["in its handler", "nothing to call", "weaker evidence", "fails", "cut", "nothing in flight"],
+)
+def test_one_stop_in_a_twin_ends_the_check_only_with_the_best_evidence(checked: Check, stop, has_dependency, passes):
+    audit, used = checked(stop, screens={"has_dependency": has_dependency})
+
+    assert (audit and audit.metrics(), len(used)) == ({"abandoned": 0} if passes else None, 1)
 
 
 def test_a_finding_needs_a_second_stop(checked: Check) -> None:

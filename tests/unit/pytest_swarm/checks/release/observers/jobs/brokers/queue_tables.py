@@ -16,7 +16,7 @@ def failed_jobs(run_sql, plan, table):
     run_sql(f"INSERT INTO jobs (id, state) SELECT 2 * n, 'done' FROM {THOUSAND}")
     poller = Poller({"source": plan})
     with contextlib.ExitStack() as stack:
-        stack.callback(poller._close)
+        stack.callback(poller._reset, keeps_client=False)
         poller.report({})
         run_sql(f"INSERT INTO jobs (id, state) SELECT 2 * n + 1, 'waiting' FROM {THOUSAND} WHERE n < {JOBS}")
         poller.report({})
