@@ -52,6 +52,7 @@ def name_of(node: ast.expr) -> str:
     return ""
 
 
+@pytest.mark.integration
 def test_the_errors_of_the_engine_are_not_caught_together_with_mistakes() -> None:
     paths = sorted((ROOT / "pytest_swarm").rglob("*.py"))
     mixed = [f"{path.relative_to(ROOT)}:{line}" for path in paths for line in mixed_lines(path.read_text("utf-8"))]

@@ -49,6 +49,7 @@ def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     assert [name for name in found if not within(name, *EXPLAINERS)] == []
 
 
+@pytest.mark.integration
 def test_no_two_public_classes_share_a_name() -> None:
     modules = collections.defaultdict(list)
     for path in plugin_sources():
@@ -61,6 +62,7 @@ def test_no_two_public_classes_share_a_name() -> None:
     assert shared == {}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("makers", "place"),
     [
@@ -97,6 +99,7 @@ IMPURE_CALLS = re.compile(
 )
 
 
+@pytest.mark.integration
 def test_modules_labelled_pure_are_pure() -> None:
     pure = pure_modules()
     packages = {module_name(path) for path in sources() if path.name == "__init__.py"}
@@ -123,6 +126,7 @@ def test_all_of_the_analysis_is_pure() -> None:
     assert [name for name in names if name not in pure_modules()] == []
 
 
+@pytest.mark.integration
 def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
     """The others import gevent or need Locust's process. The modules that describe a response do neither."""
     allowed = {*pure_modules(), *(f"swarm_loadgen.{name}" for name in RESPONSE_MODULES)}

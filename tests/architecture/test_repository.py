@@ -16,6 +16,7 @@ from tests.architecture.imports import PACKAGES, ROOT, direct_imports, module_na
 NAMED_PATH = re.compile(r"`([\w.-]+/[\w./-]*|\w+\.py)`")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("package", [*PACKAGES, "swarm_loadgen"])
 def test_no_import_cycles(package: str) -> None:
     """Type-only imports count too: a cycle forces the reader to understand both modules at once."""

@@ -112,6 +112,7 @@ def run_pipeline(scene: Scene, spec: Any) -> bool:
     return True
 
 
+@pytest.mark.integration
 def test_services() -> None:
     """Some specs must be admitted, because the property holds trivially for rejected ones."""
     admitted = [0]

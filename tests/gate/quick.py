@@ -15,7 +15,7 @@ import pytest
 
 from tests.gate.parts import INTEGRATION, QUICK_ON_CLUSTERS, WITHOUT_DOCKER, has_marker
 
-MAX_CPU_SECONDS = 15.0
+MAX_CPU_SECONDS = 5.0
 MAX_SECONDS = 120.0
 """Both limits are far above the slowest quick test, because a busy machine slows every test down."""
 _EXEMPT = (INTEGRATION, "weekly", "soak", "benchmark")

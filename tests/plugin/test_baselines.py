@@ -39,6 +39,7 @@ def run(project: pytest.Pytester, body: str, *arguments: str) -> pytest.RunResul
     return project.runpytest_inprocess(*arguments)
 
 
+@pytest.mark.integration
 def test_a_session_that_lost_more_than_the_baseline_fails(project: pytest.Pytester) -> None:
     saved = run(project, "ran('answered')", "--swarm-save=main")
     assert saved.ret == 0
@@ -104,6 +105,7 @@ def test_an_invalid_run_is_not_saved_as_a_baseline(project: pytest.Pytester) -> 
     assert not (project.path / ".swarm").exists()
 
 
+@pytest.mark.integration
 def test_a_failed_session_does_not_replace_the_baseline(project: pytest.Pytester) -> None:
     gate = ("--swarm-save=main", "--swarm-compare=main", "--swarm-compare-fail=lost:0")
     run(project, "ran('answered')", "--swarm-save=main")
@@ -116,6 +118,7 @@ def test_a_failed_session_does_not_replace_the_baseline(project: pytest.Pytester
         assert (project.path / ".swarm/main.json").read_text() == saved
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_a_baseline_that_an_editor_has_saved_is_read(project: pytest.Pytester, encoding: str) -> None:
     run(project, "ran('answered')", "--swarm-save=main")

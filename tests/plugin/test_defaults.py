@@ -88,6 +88,7 @@ def test_a_pass_that_is_owed_to_swarmd_fails_until_the_printed_option_accepts_it
     run(FAKE_LOAD, source, option).assert_outcomes(passed=1)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("marker", "image", "arguments", "outcome"),
     [
@@ -107,6 +108,7 @@ def test_when_a_hidden_loss_is_judged(run, marker: str, image: str, arguments: l
     assert ("Add a healthcheck" in " ".join(result.stdout.str().split())) == (outcome == "failed" or not image)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("harm", "key"),
     [("watch_dns(swarm, wrong=1)", "dns_wrong"), ("swarm.refusals.append('a config has changed')", "deploy_refused")],

@@ -84,6 +84,7 @@ def test_a_failure_is_archived_once_and_shown(project: pytest.Pytester) -> None:
     assert [path.name for path in (project.path / ".swarm" / "failures").iterdir()] == ["test_breaks.tar.gz"]
 
 
+@pytest.mark.integration
 def test_an_archive_that_cannot_be_written_is_reported(project: pytest.Pytester) -> None:
     project.makepyfile("def test_unwritable(swarm):\n    assert False")
 
@@ -112,6 +113,7 @@ def test_the_number_of_archives_is_limited(project: pytest.Pytester) -> None:
     assert "test_breaks[10]: 10 failures are archived already" in unwrapped(result)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("expression", "shown"), [("NotYet('2 of 3 run')", False), ("1 / 0", True)])
 def test_a_cluster_error_is_shown_without_the_plugin_s_frames(
     pytester: pytest.Pytester, expression: str, shown: bool

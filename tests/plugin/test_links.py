@@ -46,6 +46,7 @@ def test_no_link_is_broken(page: Path) -> None:
     assert [link for link in local if not exists(link, page.parent)] == []
 
 
+@pytest.mark.integration
 def test_every_page_that_the_code_names_exists() -> None:
     missing = {}
     for file in files_in(*SOURCE_FOLDERS, *TEST_FOLDERS):

@@ -105,6 +105,7 @@ def test_a_marker_wins_for_the_keys_it_names(project: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*allowed: lost=3, longest_gap=2 s, reset=7, refused=0*"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("words", "message"),
     [
@@ -134,6 +135,7 @@ def test_an_invalid_marker_is_an_error_of_the_collection(project: pytest.Pyteste
     run(project, source, "-k", "test_another").assert_outcomes(passed=1, deselected=1)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("marker", "fixture", "is_mistake"),
     [

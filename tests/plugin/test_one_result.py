@@ -196,6 +196,7 @@ def assert_agreement(project: pytest.Pytester, ending: Ending, status: int, term
         assert not (must_fail and ending.word and ("\nPASSED" in summary or "✅" in summary))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("ending", ENDINGS.values(), ids=ENDINGS)
 def test_the_five_outputs_agree(project: pytest.Pytester, capsys: pytest.CaptureFixture[str], ending: Ending) -> None:
     recorder = project.inline_run(*prepare(project, ending), no_reraise_ctrlc=True)
@@ -288,6 +289,7 @@ def test_other_plugins_see_a_regression_as_a_test_that_stops_nothing(
     assert set(re.findall(r"\[ *(\d+)%\]", capsys.readouterr().out)) == {"100"}
 
 
+@pytest.mark.integration
 def test_an_interrupted_session_without_the_plugin_reports_nothing(
     project: pytest.Pytester, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -105,6 +105,7 @@ def test_an_accepted_fault_warns_in_every_report_even_if_warnings_are_errors(run
     assert "STOPSIGNAL X" in (pytester.path / "report/report.html").read_text()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("service", [SAMPLE, "3, is_certain=False"], ids=["sample", "uncertain"])
 def test_some_faults_fail_only_if_the_key_is_named(run, service: str) -> None:
     run(UPDATE.format(marker="", abandoned=service)).assert_outcomes(passed=1, warnings=1)
@@ -142,6 +143,7 @@ def test_the_limits_of_every_stop_are_printed_only_with_v(run, pytester: pytest.
     assert "longest_request=" in run(UPDATE.format(marker=LIMITED, abandoned=0), "-v").stdout.str()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("option", ["--tb=auto", "--tb=no", "--tb=long", "--tb=native", "-vv"])
 def test_a_problem_and_its_fix_are_printed_once(run, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
     monkeypatch.setenv("CI", "true")

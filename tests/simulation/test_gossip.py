@@ -42,6 +42,7 @@ def test_failure_detection_time(size: int, median: float, worst: float) -> None:
     assert max(seconds) < worst
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("size", "loss", "tolerated"),
     [
@@ -77,6 +78,7 @@ def test_frequently_stalled_members_are_not_declared_dead() -> None:
         assert deaths(cluster) == [], seed
 
 
+@pytest.mark.integration
 def test_starved_member_gets_no_other_member_declared_dead() -> None:
     for seed in seeds(2):
         cluster = settled(4, seed)

@@ -16,6 +16,7 @@ INTERVAL_S = 100.0
 """Simulated seconds between two updates."""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", seeds(3))
 def test_each_version_runs_once_and_every_update_completes(seed: int) -> None:
     cluster = SimulatedCluster(seed)

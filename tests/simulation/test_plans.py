@@ -580,6 +580,7 @@ SHRUNK = {
 """Each with the seed of its timing."""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", SHRUNK)
 def test_a_shrunk_plan_breaks_nothing(name):
     seed, plan = SHRUNK[name]
@@ -600,11 +601,13 @@ MISLED_BY_A_BUG = {
 """The seeds about whose planted bug the checker and the truth once disagreed."""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", MISLED_BY_A_BUG.values(), ids=MISLED_BY_A_BUG)
 def test_the_checker_agrees_with_the_truth_about_a_planted_bug(seed):
     assert run_seed(seed, has_bugs=True).findings == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(4))
 def test_a_drawn_plan_breaks_nothing(seed):
     repeat = f"repeat: python -m tests.simulation.search --first {seed} --count 1 --timeline"

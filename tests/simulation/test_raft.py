@@ -147,6 +147,7 @@ def test_joining_manager_starts_no_election(managers: Callable[[int], SimulatedM
     assert list(checker.leader_of_term.values()) == ["m1:1"]
 
 
+@pytest.mark.integration
 def test_removed_manager_does_not_disrupt_the_leader(managers: Callable[[int], SimulatedManagers]) -> None:
     group = managers(6)
     checker = SafetyChecker(group)

@@ -27,6 +27,7 @@ def start_with_leader(group: SimulatedManagers) -> tuple[SafetyChecker, str, lis
     return checker, leader, [name for name in names if name != leader]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", seeds(1))
 @pytest.mark.parametrize(
     "slow",
@@ -91,6 +92,7 @@ def run_slow_disks_and_crashes(group: SimulatedManagers) -> SafetyChecker:
     return checker
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", seeds(1))
 def test_acknowledged_changes_survive_slow_disks_and_power_loss(managers: Managers, seed: int) -> None:
     assert run_slow_disks_and_crashes(managers(seed)).acknowledged

@@ -132,6 +132,7 @@ class Chaos:
             self.managers.replicas[name].transferLeadership()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", SEEDS)
 def test_acknowledged_changes_survive_all_faults(
     managers: Managers, seed: int, caplog: pytest.LogCaptureFixture
@@ -144,6 +145,7 @@ def test_acknowledged_changes_survive_all_faults(
     assert not [record for record in caplog.records if record.levelno >= logging.CRITICAL]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", seeds(1))
 def test_acknowledged_changes_survive_all_faults_with_snapshots(
     managers: Managers, seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

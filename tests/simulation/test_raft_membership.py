@@ -139,6 +139,7 @@ class MembershipChurn:
         self.managers.run(self.rng.uniform(1.0, 5.0))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", SEEDS)
 def test_long_sequence_of_membership_changes(
     managers: Managers, seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -151,6 +151,7 @@ def test_follower_that_fails_to_apply_an_entry_restores_the_leaders_snapshot(
     quiesce(checker)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", seeds(2))
 def test_acknowledged_changes_survive_leader_crashes_during_a_state_repair(
     managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

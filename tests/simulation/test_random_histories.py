@@ -18,6 +18,7 @@ REQUIRED_EVENTS = (
 """The events that the invariants are about. Each must occur at least once per twenty histories."""
 
 
+@pytest.mark.integration
 def test_random_histories() -> None:
     results = each(run_history, HISTORIES)
     found = [failure for failure, _ in results if failure]

@@ -1,5 +1,7 @@
 """The simulated clock."""
 
+import pytest
+
 from tests.fakes.simulated_clock import SimulatedClock
 from tests.simulation.histories import History
 
@@ -16,6 +18,7 @@ def test_events_run_in_time_order_then_scheduling_order() -> None:
     assert seen[-1] == (2.0, "late")
 
 
+@pytest.mark.integration
 def test_same_seed_gives_the_same_history() -> None:
     first, second = History(5), History(5)
     assert first.run() == second.run()

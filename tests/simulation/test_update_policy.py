@@ -18,6 +18,7 @@ def violations_of_seed(seed):
     return [f"seed {seed}: {violation.message}" for violation in found]
 
 
+@pytest.mark.integration
 def test_random_histories_keep_the_policy():
     assert [violation for found in each(violations_of_seed, HISTORIES) for violation in found] == []
 
@@ -42,6 +43,7 @@ BUGS = {
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("bug", bugs.BUGS)
 def test_a_planted_bug_breaks_its_rule(bug):
     rule, plan = BUGS[bug]

@@ -29,6 +29,7 @@ BORROWS_FROM = {"load": "Load.__call__", "deploy": "Cluster.deploy"}
 DEFAULT_SETTINGS = {"Load.__call__": LoadSettings(), "Watch.__call__": WatchOptions()}
 
 
+@pytest.mark.integration
 def test_the_page_is_that_of_the_docstrings() -> None:
     assert API_PAGE.read_text("utf-8") == api_reference.page(), "run `make reference`"
 
@@ -52,6 +53,7 @@ def test_each_listed_member_exists_and_is_no_alias() -> None:
         assert name in api.attribute_names(getattr(pytest_swarm, owner)), f"{owner}.{name}"
 
 
+@pytest.mark.integration
 def test_the_page_lists_every_method_that_the_manual_calls() -> None:
     codes = [code.content for path in DOCUMENTS for code in inline(path, "code_inline")]
     codes += [example.source for example in examples("python")]

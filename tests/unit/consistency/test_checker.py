@@ -178,6 +178,7 @@ def test_outcomes_are_counted() -> None:
     assert tally(history) == {Outcome.OK: 2, Outcome.FAIL: 0, Outcome.INFO: 1}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(15))
 def test_histories_of_a_real_register_are_valid_until_a_read_is_altered(seed: int) -> None:
     """Each operation takes effect on a single register at a point between its invocation and completion."""

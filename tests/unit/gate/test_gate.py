@@ -30,14 +30,17 @@ def files_of(tier):
     return files_in(word for part in check_parts(tier) for word in part.command if word.startswith("tests/"))
 
 
+@pytest.mark.integration
 def test_each_test_file_is_in_exactly_one_part():
     assert files_of(None) == files_in(WITHOUT_DOCKER)
 
 
+@pytest.mark.integration
 def test_the_two_tiers_leave_out_no_file():
     assert sorted({*files_of(QUICK), *files_of(INTEGRATION)}) == files_of(None)
 
 
+@pytest.mark.integration
 def test_only_the_quick_tier_runs_the_linters():
     def lints(tier):
         return sum("--no-print-directory lint" in " ".join(part.command) for part in check_parts(tier))

@@ -39,6 +39,7 @@ def test_a_new_module_is_found_if_it_makes_a_claim_or_counts_a_harm(tmp_path, na
     assert deciding_modules(tmp_path) == [Path("pytest_swarm", name)] * is_found
 
 
+@pytest.mark.integration
 def test_the_rules_still_match_the_plugin():
     names = ["verdict/judge", "verdict/claims", "analysis/budget", "analysis/guards", "verdict/safety"]
     names += [

@@ -47,6 +47,7 @@ from pytest_swarm.plugin.recovery import RecoveryAfterTest
 from pytest_swarm.plugin.run import BudgetBroken
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.database import schemas
+from pytest_swarm.stack.database.container_access import Shells
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.schemas import gather
 from pytest_swarm.stack.database.snapshot import Column, Table
@@ -241,7 +242,7 @@ def config_that_changes_under_its_name(load):
 @fails(hidden_losses=1)
 def start_without_a_healthcheck(load):
     facts = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False, awaits_listening=True)
-    load.patch.setattr(safeguards, "LossInspection", lambda *_: Fake(facts_on_path=lambda _: facts))
+    load.patch.setattr(safeguards, "LossInspection", lambda *_: Fake(facts_on_path=lambda _, **__: facts))
     return load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12)))
 
 
@@ -253,6 +254,7 @@ def in_a_stack(load, before=None, after=None):
     database.other_stores, database.is_schemaless = {}, lambda _: False
     database.read_again = lambda *_: ({"db": (None, after)}, {})
     database.containers = lambda: {"db": None}
+    database.shells = Shells()
     load.patch.setattr(schemas, "StackSchemas", lambda *_: database)
 
 

@@ -24,6 +24,7 @@ def test_every_key_has_a_harm():
     assert {case.values[1] for case in CASES} == {*metrics.METRICS, "p99", "downtime.shop"}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("harm", "key", "value"), CASES)
 def test_a_harm_breaks_its_key(tmp_path, monkeypatch, harm, key, value):
     limit = 1 if key == metrics.MIN_REPLICAS_KEY else 0
@@ -45,6 +46,7 @@ def run_of(harm, folder, limits):
 OF_DEFAULTS = [case.values[:2] for case in CASES if case.values[1] in {*metrics.DEFAULTS, metrics.UNEXPECTED_KEY}]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("harm", dict(OF_DEFAULTS), ids=lambda harm: harm.__name__)
 def test_a_harm_fails_by_default_until_the_printed_line_accepts_it(tmp_path, harm):
     result = run_of(harm, tmp_path, Budget())

@@ -177,6 +177,7 @@ def valid_arguments(method, service: Service) -> dict[str, object]:
     return {name: known.get(name, "n1") for name in required}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("subject", "name"), [(subject, name) for subject in METHODS for name in METHODS[subject].split()]
 )

@@ -197,6 +197,7 @@ def test_task_that_listens_on_another_port_says_so_early_and_is_still_awaited() 
     virtual_time.run(scenario())
 
 
+@pytest.mark.integration
 def test_task_must_listen_on_all_published_ports_that_earlier_tasks_served() -> None:
     async def scenario() -> None:
         async with node() as n1:

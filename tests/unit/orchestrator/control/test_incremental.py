@@ -38,6 +38,7 @@ def addresses(state: ClusterState) -> object:
     return [dict(view.on(network_id, use)) for network_id in state.networks for use in AllocationKind]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", SEEDS)
 def test_materialized_views_of_a_state_and_its_drafts_match_a_rebuild(seed: int) -> None:
     for scene in steps_of(seed):
@@ -50,6 +51,7 @@ def test_materialized_views_of_a_state_and_its_drafts_match_a_rebuild(seed: int)
             assert addresses(state) == addresses(rebuilt)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_free_count_of_a_pool_equals_the_addresses_it_allocates(seed: int) -> None:
     for scene in steps_of(seed):
@@ -70,6 +72,7 @@ def test_incremental_liveness_matches_a_full_scan(seed: int) -> None:
             assert scene.now < seen.wake_at <= all_seen.wake_at
 
 
+@pytest.mark.integration
 def test_incremental_withdrawal_matches_a_full_scan() -> None:
     """Nodes acknowledge late and in any order, and report connections."""
     found: list[object] = []
@@ -93,6 +96,7 @@ def send_random_heartbeats(scene: Scene, random: Random) -> None:
         scene.record_heartbeats(node_id, revision=random.choice((newest, newest, newest - 1)), flows=flows)
 
 
+@pytest.mark.integration
 def test_each_task_gets_the_best_of_all_nodes() -> None:
     placed = 0
     for scene in (scene for seed in SEEDS for scene in steps_of(seed)):

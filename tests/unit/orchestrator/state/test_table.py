@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import Struct
@@ -37,6 +38,7 @@ _CHANGES = st.lists(
 )
 
 
+@pytest.mark.integration
 @given(_CHANGES, _CHANGES)
 def test_replacing_with_the_previous_values_rolls_back(
     first: list[tuple[str, Lamp | None]], then: list[tuple[str, Lamp | None]]
@@ -50,6 +52,7 @@ def test_replacing_with_the_previous_values_rolls_back(
     assert contents(table) == before
 
 
+@pytest.mark.integration
 @given(_CHANGES, _CHANGES)
 def test_a_draft_reads_like_a_modified_copy_and_leaves_the_table_unchanged(
     first: list[tuple[str, Lamp | None]], then: list[tuple[str, Lamp | None]]

@@ -148,6 +148,7 @@ def test_only_quoted_values_are_decoded(line: str, quote: str) -> None:
     assert [failure.quote for failure in failures_in([line])] == [quote]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("part", ["[object] (", "[object] (A(code: ", "[object] (A(code: 0): ", " at a", "╭─", '="\\'])
 def test_a_repetitive_line_costs_little(part: str) -> None:
     began = time.process_time()

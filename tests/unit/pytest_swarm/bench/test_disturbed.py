@@ -57,6 +57,7 @@ def test_the_default_cluster_runs_the_whole_matrix() -> None:
     assert "3 managers" in obstacle(DISTURBED["leader-demoted.stop.good"], 4, 1, has_mesh=True)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("disturbance", "action", "without_tasks", "targets"),
     [

@@ -30,6 +30,7 @@ def running(folder: Path, monkeypatch: pytest.MonkeyPatch, budget: Budget | None
     return stage
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("counts", "state"),
     [
@@ -104,6 +105,7 @@ def test_the_exit_code_of_a_file_is_no_finding_if_losses_exceed_the_budget(tmp_p
     assert ("locustfile-exit-code" in codes) is bool(allowed)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("has_from_ref", "keywords", "waits_first"),
     [(True, {}, False), (False, {}, True), (True, {"before": 5}, True), (True, {"sweep": False}, True)],

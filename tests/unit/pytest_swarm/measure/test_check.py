@@ -34,6 +34,7 @@ class TagCheck(Check):
         return dataclasses.replace(observed, findings=[*observed.findings, finding])
 
 
+@pytest.mark.integration
 def test_the_finding_of_a_new_check_reaches_the_terminal_the_summary_and_the_report(tmp_path, monkeypatch):
     stage = Stage(tmp_path, monkeypatch, further_checks=[TagCheck()])
     stage.end("answered")

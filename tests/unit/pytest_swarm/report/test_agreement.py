@@ -75,6 +75,7 @@ def with_a_log() -> Result:
     return load_run(ledger, [update])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("make", "duplicates"), [(three_problems, "not detectable"), (with_a_log, "1")])
 def test_each_figure_of_the_table_is_that_of_the_page(reports, make, duplicates: str) -> None:
     summary, page = reports(run := make())

@@ -54,6 +54,7 @@ def test_the_terminal_has_a_line_for_them() -> None:
     assert not any("waited" in line for line in run_lines(summarize_run(run_with(None))))
 
 
+@pytest.mark.integration
 def test_the_summary_has_them_only_where_there_are_any(tmp_path: Path) -> None:
     path = write_summary(tmp_path, summarize(session_of(run_with(0.4, 1.2), run_with(None))))
 

@@ -91,6 +91,7 @@ def test_the_verdict_and_the_counts_are_shown(tmp_path: Path) -> None:
     assert any(line.startswith("run-000030: connection reset after 0.950 s in phase update") for line in text)
 
 
+@pytest.mark.integration
 def test_the_problems_come_before_the_matrix_and_the_chart(tmp_path: Path) -> None:
     run = three_problems()
     (logs := tmp_path / summarize(session_of(run)).runs[0].folder / "logs").mkdir(parents=True)

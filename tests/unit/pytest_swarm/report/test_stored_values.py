@@ -70,6 +70,7 @@ def replay(media_type, old, new, status):
     return judge(after, [record_of(before, Mask())], Mask(), is_write=False), values
 
 
+@pytest.mark.integration
 def test_no_body_is_quoted(tokens):
     for token in tokens:
         for media_type, template in BODIES:

@@ -43,6 +43,7 @@ def session() -> Session:
     return Session(options, Progress(None), clusters=clusters, runs=[run])
 
 
+@pytest.mark.integration
 def test_the_summary_keeps_to_its_schema(session: Session, tmp_path: Path) -> None:
     path = write_summary(tmp_path / "new", summarize(session))
 

@@ -74,6 +74,7 @@ def assert_wording_is_not_read(build):
             assert decisions(build()) == expected
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: file.name.removesuffix(".json.gz"))
 def test_recorded_run(file):
     recording = read_recording(file).losses
@@ -113,6 +114,7 @@ def lost_at_a_faulty_stop():
     return dataclasses.replace(run, inferred=(stop,))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "build",
     [

@@ -89,6 +89,7 @@ LOADS = {
 """A load's settings, the statuses other than 200 by request number (0 if refused), and its further files."""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", LOADS)
 def test_measured_load(name, tmp_path, monkeypatch, snapshot):
     """Twenty requests, one a second, pass through the whole measurement. An update lasts from the 10th to the 15th."""

@@ -100,6 +100,7 @@ def test_different_causes_stay_apart_and_the_worst_comes_first() -> None:
     assert found == [("new-version-failed", 2), ("service-failed", 0), ("stopped-in-flight", 30)]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(10))
 def test_each_lost_request_belongs_to_one_problem(seed: int) -> None:
     chance = random.Random(seed)

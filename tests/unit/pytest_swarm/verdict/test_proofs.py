@@ -132,6 +132,7 @@ def test_every_source_can_be_removed():
     assert WITHOUT.keys() == set(Source)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: f"{file.parent.name}/{file.name.partition('.')[0]}")
 def test_a_cause_disappears_with_the_evidence_that_it_cites(file):
     """Another check may prove the same cause. It must then cite other evidence, and disappear with that."""

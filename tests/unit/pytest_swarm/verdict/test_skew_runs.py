@@ -37,6 +37,7 @@ def test_every_recording_and_every_incident_is_tested():
     assert {f"{name}-{release}" for name in CASES for release in ("faulty", "fixed")} <= CODES.keys()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", CODES)
 def test_the_rows_of_a_recording_lead_to_its_problems(name):
     result = result_of(without_its_problems(recording(name)))

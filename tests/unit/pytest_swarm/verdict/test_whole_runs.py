@@ -27,6 +27,7 @@ def test_every_recording_is_tested():
     assert {file.name for file in FOLDER.glob("*.gz")} == {f"{name}.json.gz" for name in CODES}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", CODES)
 def test_a_recording_keeps_its_problems(name):
     result = result_of(read_recording(FOLDER / f"{name}.json.gz"))

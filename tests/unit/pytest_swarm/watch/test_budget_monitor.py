@@ -66,6 +66,7 @@ def exceeded_in_whole(records: Sequence[ClientRecord], now: Instant) -> dict[str
     return {key: math.ceil(seen * 10_000) / 10_000 for key, seen in figures.items() if seen > BUDGET.limits[key]}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(25))
 def test_each_check_finds_what_the_whole_run_so_far_shows(seed: int) -> None:
     chance = random.Random(seed)

@@ -291,6 +291,7 @@ _TEXT = st.text(max_size=5)
 _NANOSECONDS = st.integers(0, 2**51 - 1)
 
 
+@pytest.mark.integration
 @given(
     st.fixed_dictionaries(
         {"TaskTemplate": st.just({"ContainerSpec": {"Image": "i"}})},

@@ -139,6 +139,7 @@ def random_spans(draw, data):
             yield tuple(sorted(draw.sample(range(end + 1), 2)))
 
 
+@pytest.mark.integration
 def test_split_and_repeated_segments_change_no_body_and_no_byte_twice():
     changed_heads = 0
     for seed in range(300):

@@ -153,6 +153,7 @@ def test_garbage_in_datagrams_is_refused_or_dropped() -> None:
     run(test)
 
 
+@pytest.mark.integration
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=80) | st.binary(max_size=60).map(lambda tail: b"\x12\x34\x01\x00\x00\x01" + bytes(6) + tail))
 def test_reading_garbage_ends_in_a_question_or_malformed(data: bytes) -> None:

@@ -1,5 +1,6 @@
 """Planning tunnel changes, and leaving correct tunnels alone."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -99,6 +100,7 @@ def apply_changes(observed: list[Tunnel], changes: TunnelChanges) -> list[Tunnel
     return sorted(present.values(), key=lambda tunnel: tunnel.name)
 
 
+@pytest.mark.integration
 @given(tunnels(), tunnels())
 def test_the_changes_lead_from_any_state_to_the_desired_one(desired: list[Tunnel], observed: list[Tunnel]) -> None:
     reached = apply_changes(observed, plan_tunnels(desired, observed))

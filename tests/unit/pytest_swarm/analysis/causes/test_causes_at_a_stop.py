@@ -74,6 +74,7 @@ def test_the_kernel_shows_the_race_of_a_locust_user(seen: dict, cause: Cause) ->
     assert ("max_retries" in finding.config) is (cause is Cause.CLOSED_IDLE)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(5))
 def test_in_flight_requests_end_with_a_stopped_task_but_those_that_a_new_task_delays_do_not(seed: int) -> None:
     """Behind a proxy, three tasks are replaced one after another. It is unknown which task had a request."""

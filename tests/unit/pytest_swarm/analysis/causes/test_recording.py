@@ -3,6 +3,8 @@
 import json
 from dataclasses import replace
 
+import pytest
+
 from pytest_swarm.analysis.causes import recording
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proxies import NGINX
@@ -27,6 +29,7 @@ def diagnosis(run: RunRecording) -> list[tuple]:
     return [(cause.code, cause.count, cause.requests, cause.difference) for cause in run.causes()]
 
 
+@pytest.mark.integration
 def test_every_scene_has_the_same_causes_in_its_recording():
     for name, (scene, _, _) in (service_scenes.CASES | proxy_scenes.CASES).items():
         original = recording_of(scene)

@@ -177,6 +177,7 @@ class Responses:
         return Counter(found.get(entry.record.request_id) for entry in ledger.losses if not entry.was_lost_before)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])
 @pytest.mark.parametrize(
     ("trouble", "cause"),
@@ -236,6 +237,7 @@ def test_a_missing_old_asset_is_no_error_of_the_new_version() -> None:
     assert set(causes_of(broken, 0, is_known=True, error=MISSING_OLD_ASSET)) == {Cause.FILE_UNKNOWN}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])
 @pytest.mark.parametrize("last", ["shop:1", "shop:3"], ids=["rolled back", "fixed"])
 def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: str, is_known: bool) -> None:
@@ -258,6 +260,7 @@ def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: 
         assert set(found) == {Cause.NEW_VERSION_BROKEN}, f"seed {seed}"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])
 def test_an_update_that_was_paused_blames_no_old_task_for_the_new_one(is_known: bool) -> None:
     """One of three tasks was replaced, and both versions run to the end."""

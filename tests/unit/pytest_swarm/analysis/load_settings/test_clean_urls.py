@@ -45,6 +45,7 @@ def test_a_query_is_cut_to_its_end_where_that_is_known(url: str, expected: str) 
     assert redact_urls(f"URL {url}: code=404", url) == f"URL {expected}: code=404"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("text", ["/", "/a?b ", "'", "?", "/a?b='", "a"])
 def test_a_long_text_is_cleaned_quickly(text: str) -> None:
     """An error may contain a whole page. A quadratic algorithm would take half a minute here."""

@@ -292,6 +292,7 @@ def test_a_change_common_to_many_paths_is_reported_once() -> None:
     assert reported(records) == (['/a (and 4 more) lacks "owner" in its JSON, persistently: 250 responses'], [])
 
 
+@pytest.mark.integration
 def test_a_rare_variant_that_the_baseline_missed_is_no_change() -> None:
     """One response in 20 has another title, across a hundred different requests."""
     chance = random.Random(1)
@@ -301,6 +302,7 @@ def test_a_rare_variant_that_the_baseline_missed_is_no_change() -> None:
         assert reported([*responses(shapes[:60]), *responses(shapes[60:], 10.0)])[0] == []
 
 
+@pytest.mark.integration
 def test_responses_that_all_differ_are_compared_in_seconds() -> None:
     shapes = [Shape("text/html", title=f"Article {'x' * (each % 300)}{each}") for each in range(10_000)]
     other = [dataclasses.replace(each, location=f"/{'y' * (number % 300)}") for number, each in enumerate(shapes)]

@@ -48,6 +48,7 @@ def measure(site: Site, *routes: RouteSettings) -> tuple[Result, bool]:
     return evaluate(observed, MeasureConfig("test", Path(), BUDGET), ChangeOutcome()), is_undone
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "denial",
     [
@@ -77,6 +78,7 @@ def test_one_denied_route_leaves_the_run_unproven() -> None:
     assert "GET /me is rejected since the change" in result.verdict()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("message", "status"),
     [
@@ -103,6 +105,7 @@ def test_a_403_that_recovers_is_lost() -> None:
     assert (result.status, result.ledger.lost) == (Status.OVER_BUDGET, 20)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("route", "status"), [(HOME, 401), (ACCOUNT, 404), (ACCOUNT, 500)])
 def test_what_stale_credentials_cannot_explain_is_lost(route: RouteSettings, status: int) -> None:
     result, is_undone = measure(lambda _, due: page("no", status=status) if due >= 15 else GOOD, route)

@@ -192,5 +192,11 @@ def test_a_trial_is_a_short_load_of_new_users_that_leaves_no_files(stack, limit)
     assert workload.first_source_port is None
     assert keywords["run_id"].startswith(f"{keywords['config'].name}-")
     assert keywords["config"].results == stack.config.results.with_name("load1-recovery")
-    assert [call[0] for call in stack.generator.method_calls] == ["begin", "measure_baseline", "drain", "stop"]
+    assert [call[0] for call in stack.generator.method_calls] == [
+        "begin",
+        "begin_baseline",
+        "complete_baseline",
+        "drain",
+        "stop",
+    ]
     assert not keywords["config"].results.exists()

@@ -100,6 +100,7 @@ def test_a_steady_server_error_is_not_offered_for_acceptance() -> None:
     assert "expect=" not in result.explain()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("share", [0.1, 0.5, 0.9])
 def test_a_steady_accepted_status_passes(share: float) -> None:
     chance = random.Random(1)

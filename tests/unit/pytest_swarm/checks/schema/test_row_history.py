@@ -32,11 +32,13 @@ def database():
         )
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", RELEASES)
 def test_only_rows_that_a_step_removed_have_vanished(database, name):
     check_release(*database, name)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", MIGRATIONS)
 def test_only_values_that_are_nowhere_are_lost(database, name):
     check_migration(*database, name)
@@ -54,6 +56,7 @@ INSERT INTO people SELECT n + 1, 'Name' || (n + 2000), '555-' || (n + 5000) FROM
 MOVED = "CREATE TABLE roles (id integer PRIMARY KEY, a, b); INSERT INTO roles (a, b) SELECT {} FROM people ORDER BY -id"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("migration", "expected"),
     [
@@ -81,6 +84,7 @@ def test_a_sample_covers_the_whole_table(sampled, migration, expected):
     assert [each.subject for each in vanished_rows("db", readings)] == expected
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("dropped", "expected"), [("people", []), ("users", ["users"])])
 def test_a_rollback_may_drop_only_what_the_release_has_added(database, dropped, expected):
     steps = (State.MIGRATION, LARGE), (None, ""), (State.ROLLBACK, f"DROP TABLE {dropped}")

@@ -184,6 +184,7 @@ def test_each_stop_gets_its_diagnosis() -> None:
     assert {name: found for name, found, expected in results(diagnosis) if found != expected} == {}
 
 
+@pytest.mark.integration
 def test_no_condition_of_a_rule_can_be_removed() -> None:
     assert passes(diagnosis)
     assert [description for description, mutant in mutants(diagnosis) if passes(mutant)] == []

@@ -79,6 +79,7 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
     return check(contextlib.nullcontext(deployed), config, reporter), reporter
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("outcome", "status", "header", "titles", "totals", "warnings"),
     [
@@ -327,6 +328,7 @@ def judged_by(*options: str, fates: dict[int, str] | None = None, hidden: tuple[
     )
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("options", "harm", "line"),
     [

@@ -77,6 +77,7 @@ class FakeCluster(FaultMethods):
     def __init__(self) -> None:
         self.actions: list[str] = []
         self.operations: list[Operation] = []
+        self.running_loads = ()
         self.waits = 0
         self.killed_nodes = KilledNodes()
         self.managers = 3

@@ -134,6 +134,7 @@ class History:
                 self._ending.pop()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_node_has_exactly_the_active_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     history = History(seed)

@@ -85,6 +85,7 @@ def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Serv
     forget = (forgotten if forgotten is not None else []).append
     cluster: Any = SimpleNamespace(api=manager, operations=[], nodes=(), forget=forget, confidential=set())
     cluster.engine = SimpleNamespace(name="docker")
+    cluster.running_loads = ()
     cluster._no_quorum = lambda seconds: ""
     cluster._provide_image = ResolvedImage
     cluster._verify_image = lambda goal: None

@@ -91,6 +91,7 @@ def json_three_times(value: str, rng: random.Random) -> str:
     return value
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("others", [0, 100], ids=["searched", "scanned"])
 @pytest.mark.parametrize("escape", [once, mixed, nested, json_three_times])
 def test_no_escaped_form_of_a_secret_passes(escape: Callable[[str, random.Random], str], others: int) -> None:

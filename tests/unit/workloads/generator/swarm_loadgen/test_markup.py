@@ -15,6 +15,7 @@ from swarm_loadgen.page_shape import has_password_field, session_controls, text_
 PIECES = ["<", ">", "</", "<!--", "<!doctype", "<a ", "<script>", "<title>", "</html>", "=", '"', "&", "\0", "\ud83d"]
 
 
+@pytest.mark.integration
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.sampled_from(PIECES) | st.text(max_size=3)).map("".join))
 def test_any_text_can_follow_a_tag(rest: str) -> None:

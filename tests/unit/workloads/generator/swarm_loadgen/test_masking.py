@@ -155,6 +155,7 @@ def requests_with(value: str) -> list[tuple[dict[str, str], bytes | None, str]]:
     ]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(4))
 def test_no_value_of_the_user_survives_an_echo(seed):
     rng = random.Random(seed)
@@ -166,6 +167,7 @@ def test_no_value_of_the_user_survives_an_echo(seed):
         assert mask.clean(echo.format(rng.choice(ENCODINGS)(value))) == printable(echo.format("*")), value
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(4))
 def test_titles_paths_timestamps_and_columns_survive(seed):
     rng = random.Random(seed)

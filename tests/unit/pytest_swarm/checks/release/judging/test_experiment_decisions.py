@@ -68,6 +68,7 @@ def test_a_failure_that_ends_by_itself_has_no_cure(expiry):
     assert conclude(KEY, found).dependence is Dependence.UNKNOWN
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("rate", [0.2, 0.35, 0.5, 0.8])
 def test_a_failure_that_depends_on_nothing_gets_a_cure_in_under_1_of_100_runs(rate):
     chance = random.Random(1)

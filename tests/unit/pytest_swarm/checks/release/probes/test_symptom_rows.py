@@ -40,6 +40,7 @@ def judge_one(rows, combination, fails, fails_in_control=lambda: False, *, first
     return len(repetitions)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("rate", "at_least"), [(1.0, 100), (0.8, 98), (0.5, 88)])
 def test_a_frequent_failure_is_confirmed(rate, at_least):
     chance = random.Random(1)

@@ -104,6 +104,7 @@ def test_new_routes_come_first_and_a_folder_of_articles_ends():
     assert taken[31:] == ["/notes/1", "/notes/2"]
 
 
+@pytest.mark.integration
 def test_a_long_list_leaves_room_for_the_rest_of_the_site():
     rows = "".join(f'<a href="/notes/{number}">x</a>' for number in range(3000))
     names = ("".join(letters) for letters in itertools.product("ghijklmnopqrst", repeat=3))

@@ -16,6 +16,7 @@ def runner(monkeypatch):
     return Fake(user_greenlets=[KilledGreenlet()], environment=Fake(shape_class=None))
 
 
+@pytest.mark.integration
 def test_a_killed_user_is_neither_starting_nor_counted(runner):
     from swarm_loadgen.user_file.users import Users
 

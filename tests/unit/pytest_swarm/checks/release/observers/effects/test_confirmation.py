@@ -89,6 +89,7 @@ FAULTY = {
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", CORRECT)
 def test_a_correct_release_passes(monkeypatch, name):
     releases = (SimulatedRelease(monkeypatch, seed, **CORRECT[name]).run() for seed in SEEDS)
@@ -96,6 +97,7 @@ def test_a_correct_release_passes(monkeypatch, name):
     assert [release.failed for release in releases if release.failed or release.count.lost] == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", FAULTY)
 def test_a_fault_fails_in_its_state(monkeypatch, name):
     workers, *cell = FAULTY[name]

@@ -63,6 +63,7 @@ def test_the_keys_of_a_table_are_not_shown():
     assert set(differences(old, new, old)) == {'has another value in "*.age"'}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("separator", "count"), [(" ", 40_000), ("</td><td>", 5000)])
 def test_large_pages_that_differ_everywhere_are_compared_quickly(separator, count):
     bodies = [separator.join(str(number * step % 977) for number in range(count + step)) for step in (3, 5, 7)]

@@ -103,6 +103,7 @@ def test_a_test_whose_file_no_longer_loads_is_not_removed(pull: Callable) -> Non
     assert pull("title", [flow(OLD)], [named("collection error", lambda _: False)])[0]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("changes", "old", "new", "fails"),
     [

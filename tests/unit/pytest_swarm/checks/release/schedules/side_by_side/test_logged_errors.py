@@ -25,6 +25,7 @@ def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[...,
     assert (figures(audits)["tests_failed"], figures(audits)["routes_failed"]) == (0, 1)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "cause", "quote"),
     [

@@ -143,6 +143,7 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     assert figures(Audits(replay=audit))["routes_failed"] == len(audit.routes)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "response"),
     [

@@ -48,6 +48,7 @@ def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits])
     } == {(route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "cause", "words", "first"),
     [
@@ -137,6 +138,7 @@ def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one
     assert (problem.cause, problem.combinations[0], "has started" in problem.message) == ("migration", "old", True)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("failing_runs", [{1}, {2}, {3}, {4, 5, 6, 7}])
 def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits], failing_runs: set[int]) -> None:
     runs = itertools.count(1)
@@ -243,6 +245,7 @@ def once() -> Callable[[str], bool]:
     )
 
 
+@pytest.mark.integration
 def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> None:
     alone, beside = (check("new enum value", once(), *each) for each in ([], [home_is_requested]))
 

@@ -70,6 +70,7 @@ def test_only_the_failed_test_is_repeated_and_the_check_can_stop_there(check: Ca
     assert conclusion_of(audited(audits)).safety["rollback"] == "not tested"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("fault", "causes"), [("", []), ("sessions", ["new-data"])])
 def test_tests_that_need_each_other_are_run_together(check: Callable, fault: str, causes: list[str]) -> None:
     created = {}

@@ -12,6 +12,7 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook impo
 from tests.unit.pytest_swarm.verdicts import audited, evidence
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "method", "code", "affects"),
     [

@@ -37,6 +37,7 @@ def test_a_harmless_release_is_safe_without_a_warning(stack):
     assert (site.rollout, site.conclusion.warnings, site.audit.cells) == ("safe", (), ())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(30))
 def test_every_failure_that_the_control_lacks_reaches_the_verdict(stack, seed):
     chance = random.Random(seed)
@@ -80,6 +81,7 @@ def simulate(stack, seed, rates):
 RUNS = pytest.mark.parametrize("runs", [20, pytest.param(1000, marks=pytest.mark.weekly)])
 
 
+@pytest.mark.integration
 @RUNS
 @pytest.mark.parametrize("state", [State.MIGRATED, State.OLD_WEB])
 def test_a_route_that_newly_fails_half_of_the_time_fails_19_of_20_runs(stack, runs, state):
@@ -89,6 +91,7 @@ def test_a_route_that_newly_fails_half_of_the_time_fails_19_of_20_runs(stack, ru
     assert sum(failed) >= 0.95 * len(failed) > 0
 
 
+@pytest.mark.integration
 @RUNS
 def test_a_route_that_rarely_fails_in_both_versions_fails_under_1_of_100_runs(stack, runs):
     results = [simulate(stack, seed, dict.fromkeys(State, 0.02)) for seed in range(runs)]

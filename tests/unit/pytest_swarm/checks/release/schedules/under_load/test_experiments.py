@@ -59,6 +59,7 @@ def test_the_verdict_names_the_one_part_that_cures_the_failure(stack, part, titl
     assert len(site.private_stacks) <= 3
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("read_back", "created_by", "title"),
     [

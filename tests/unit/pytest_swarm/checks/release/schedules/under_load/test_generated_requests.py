@@ -223,6 +223,7 @@ def test_a_record_with_a_random_id_is_found_again_by_its_route(stack):
     assert stack(app=app).release().messages == [SkewCause.OWN_FAULT]
 
 
+@pytest.mark.integration
 def test_a_large_section_leaves_room_for_the_others_and_the_rest_is_counted(stack):
     names = ["".join(letters) for letters in itertools.product("ghijklmnopqrstuvw", repeat=2)]
     home = links_to(*(f"/admin/{name}/list" for name in names), *(f"/shop/{name}/list" for name in names[:60]))

@@ -182,6 +182,7 @@ def test_a_queue_is_found_if_it_drains_later_than_the_effects_show(shop):
     assert shop.tables.names == ["receipts"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("status", "lost"), [("succeeded", []), ("doing", [State.WORKER_STOP])])
 def test_a_finished_job_need_not_keep_the_id_of_its_stopped_worker(shop, status, lost):
     def job(status, worker):
@@ -196,6 +197,7 @@ def test_a_finished_job_need_not_keep_the_id_of_its_stopped_worker(shop, status,
     assert list(shop.count().lost) == lost
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("statement", [INVOICE, UPDATE])
 def test_lost_jobs_belong_to_the_state_that_added_their_rows(shop, statement):
     shop.job = lambda _: [statement]
@@ -211,6 +213,7 @@ def test_lost_jobs_belong_to_the_state_that_added_their_rows(shop, statement):
     assert [(count.rows,)] == shop.database.execute("SELECT count(*) FROM orders").fetchall()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("delay", "lost"), [(45, {}), (900, {State.UPDATE: 4})])
 def test_a_late_job_is_not_lost(shop, delay, lost):
     shop.learn()
@@ -220,6 +223,7 @@ def test_a_late_job_is_not_lost(shop, delay, lost):
     assert shop.count().lost == lost
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "job",
     [
@@ -241,6 +245,7 @@ def test_a_change_of_design_is_no_loss(shop, job):
     assert not shop.failed
 
 
+@pytest.mark.integration
 def test_a_new_worker_that_leaves_out_some_updates_fails(shop):
     shop.job = lambda _: [UPDATE]
     shop.learn()
@@ -288,6 +293,7 @@ def test_without_a_later_effect_the_run_is_unproven(shop):
     assert (shop.effects.known, len(shop.effects.reached_limits)) == ([], 1)
 
 
+@pytest.mark.integration
 def test_a_backlog_that_stalls_behind_failing_jobs_is_not_lost(shop):
     shop.learn()
     shop.run(State.UPDATE, lambda _: [])
@@ -298,6 +304,7 @@ def test_a_backlog_that_stalls_behind_failing_jobs_is_not_lost(shop):
     assert shop.count().lost == {State.UPDATE: 4}
 
 
+@pytest.mark.integration
 def test_a_loss_behind_a_backlog_of_the_new_version_is_no_change_of_design(shop):
     shop.learn()
     delays = iter([0.1, *[30] * 24])

@@ -79,6 +79,7 @@ def test_a_sweep_is_repeated_if_a_paused_worker_took_its_job(stack):
     assert stack(paused_worker_takes=10).release().rollout == "safe"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("stop", "code", "fix"),
     [

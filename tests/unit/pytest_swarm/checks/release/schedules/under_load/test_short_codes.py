@@ -59,6 +59,7 @@ def failures_of(site):
     return [str(failure) for problem in site.audit.problems for failure in problem.failures]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(5))
 def test_the_routes_of_a_conference_have_the_same_names_in_each_run(stack, seed):
     pages = conference(seed)
@@ -70,6 +71,7 @@ def test_the_routes_of_a_conference_have_the_same_names_in_each_run(stack, seed)
     assert sum(path.startswith("/conf/") for path in paths_in(site, State.OLD)) <= 20
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("method", "suffix", "route"),
     [("GET", ".ics", "GET /conf/talk/*.ics"), ("POST", "/feedback/", "POST /conf/talk/*/feedback/")],
@@ -114,6 +116,7 @@ PAGES = {
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("paths", PAGES.values(), ids=PAGES)
 def test_each_page_with_a_name_is_requested_and_fails_under_that_name(stack, paths):
     talks = [f"/talks/{code}/" for code in codes_of(1, 40)]

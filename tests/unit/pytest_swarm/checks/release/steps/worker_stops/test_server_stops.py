@@ -56,6 +56,7 @@ def stopped(shop, monkeypatch):
     return run
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("statement", [INVOICE, UPDATE])
 def test_a_stop_that_cuts_the_work_after_a_response_fails(shop, stopped, statement):
     shop.job = lambda _: [statement]
