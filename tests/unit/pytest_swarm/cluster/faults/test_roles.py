@@ -52,7 +52,8 @@ def test_a_role_is_submitted_once() -> None:
 
 def test_another_manager_demotes_and_promotes(monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = {name: SimpleNamespace(name=name, is_down=False) for name in ("n1", "n2", "n3")}
-    faults = Faults(SimpleNamespace(nodes=tuple(nodes.values()), managers=3, node=nodes.get, operations=[]))
+    cluster = SimpleNamespace(nodes=tuple(nodes.values()), managers=3, node=nodes.get, operations=[], running_loads=())
+    faults = Faults(cluster)
     requests = []
 
     def record(_cluster, _target, role) -> None:
